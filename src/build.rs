@@ -57,7 +57,8 @@ fn main() {
 /// Hashes change with the compiler and with a crate's dependencies. All other instances of the hot
 /// generic functions therefore come next, which keeps an outdated list useful.
 fn linker_script() -> String {
-    let (mut exact, mut instances) = (String::new(), String::new());
+    let mut exact = String::new();
+    let mut instances = String::new();
     for group in HOT_FUNCTIONS.split('[').skip(1) {
         let (name, lines) = group.split_once(']').expect("a crate's name ends with ]");
         let files = match name {
@@ -65,7 +66,8 @@ fn linker_script() -> String {
             "swarmr" => "*swarmr-*".to_owned(),
             library => format!("*/lib{library}-*"),
         };
-        let (mut hot, mut generic) = (Vec::new(), Vec::new());
+        let mut hot = Vec::new();
+        let mut generic = Vec::new();
         for line in lines.lines().filter(|line| !line.is_empty()) {
             match line.split_once(' ') {
                 Some((prefix, hashes)) => {
@@ -82,7 +84,8 @@ fn linker_script() -> String {
         }
     }
     // The compiler marks lazy initialization and the growth of collections as unlikely too.
-    let (unlikely, rest) = ("*(.text.unlikely.*)", "*(.text .text.*)");
+    let unlikely = "*(.text.unlikely.*)";
+    let rest = "*(.text .text.*)";
     format!("OVERWRITE_SECTIONS {{ .text : {{\n{exact}{unlikely}\n{instances}{rest}\n}} }}\n")
 }
 

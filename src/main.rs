@@ -60,9 +60,10 @@ fn finish(result: anyhow::Result<()>) -> ExitCode {
 }
 
 const fn log_format(json: bool) -> LogFormat {
-    match json {
-        true => LogFormat::Json,
-        false => LogFormat::Text,
+    if json {
+        LogFormat::Json
+    } else {
+        LogFormat::Text
     }
 }
 

@@ -66,7 +66,8 @@ fn write_service(state: &State, id: u128, replicas: usize, ports: usize, padding
         "EndpointSpec": {"Ports": vec![json!({"TargetPort": 80}); ports]},
     }))
     .unwrap();
-    let (id, login) = (ServiceId::from_bits(id), None);
+    let id = ServiceId::from_bits(id);
+    let login = None;
     match state.service(id) {
         Some(service) => Op::UpdateService {
             id,
@@ -207,7 +208,8 @@ proptest! {
     ) {
         let mut state = cluster();
         for write in writes {
-            let (op, mut after) = (some_write(&state, write), state.clone());
+            let op = some_write(&state, write);
+            let mut after = state.clone();
             let admitted = limits::check(&op, &state, &SMALL);
             let reply = apply(&mut after, op);
             prop_assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
@@ -301,7 +303,8 @@ fn a_rollback_counts_against_the_totals() {
 
 #[test]
 fn new_labels_of_a_config_count_against_the_total() {
-    let (mut state, id) = (cluster(), ConfigId::from_bits(1));
+    let mut state = cluster();
+    let id = ConfigId::from_bits(1);
     let spec = |data: usize, label: usize| {
         Box::new(ConfigSpec {
             name: "app".to_owned(),

@@ -138,7 +138,8 @@ mod tests {
 
     #[test]
     fn containers_are_known_by_their_control_groups() {
-        let (one, other) = ("a1".repeat(32), "b2".repeat(32));
+        let one = "a1".repeat(32);
+        let other = "b2".repeat(32);
         let guarded = BTreeSet::from([one.clone(), String::new(), "a1".to_owned()]);
         for groups in [
             format!("0::/docker/{one}\n"),

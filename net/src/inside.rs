@@ -164,9 +164,9 @@ mod tests {
         let (mut accepted, _) = here.accept().unwrap();
         io::Write::write_all(&mut accepted, b"hello").unwrap();
         drop(accepted);
-        let mut said = String::new();
-        stream.read_to_string(&mut said).await.unwrap();
-        assert_eq!(said, "hello");
+        let mut message = String::new();
+        stream.read_to_string(&mut message).await.unwrap();
+        assert_eq!(message, "hello");
 
         let mut other = Command::new("unshare")
             .args([

@@ -215,7 +215,8 @@ async fn main() -> Result<(), Failure> {
     for proposers in [1, 8, 64, 512] {
         throughput(&first, proposers, Duration::from_secs(3)).await;
     }
-    let (begin, busy) = (Instant::now(), processor_time()?);
+    let begin = Instant::now();
+    let busy = processor_time()?;
     tokio::time::sleep(Duration::from_secs(5)).await;
     let share = (processor_time()? - busy) as f64 / begin.elapsed().as_secs_f64() / 3.0;
     println!("idle: {share:.2} % of a CPU per member");

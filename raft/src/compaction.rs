@@ -161,9 +161,10 @@ impl Compactor {
         if !is_space_low && self.progress.trimmed == Some(last) {
             return Ok(());
         }
-        let (entries, bytes) = match is_space_low {
-            true => (0, 0),
-            false => (self.config.keep_behind, self.config.segment_bytes),
+        let (entries, bytes) = if is_space_low {
+            (0, 0)
+        } else {
+            (self.config.keep_behind, self.config.segment_bytes)
         };
         let first_kept = self.log.first_to_keep(last.index, entries, bytes);
         let snapshots = self.snapshots.clone();
@@ -203,7 +204,8 @@ impl Compactor {
         growth: LogGrowth,
         is_space_low: bool,
     ) -> io::Result<bool> {
-        let (snapshot_bytes, segment) = (self.snapshots.newest_bytes(), self.config.segment_bytes);
+        let snapshot_bytes = self.snapshots.newest_bytes();
+        let segment = self.config.segment_bytes;
         if growth.entries == 0 || (!is_space_low && snapshot_bytes < segment) {
             return Ok(false);
         }

@@ -47,7 +47,8 @@ impl StoreBuilder<TypeConfig, Log, Driver, TempDir> for Fresh {
     async fn build(&self) -> Result<(TempDir, Log, Driver), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
         let root = DiskPath::from(dir.path());
-        let (log_dir, snapshot_dir) = (root.join("log"), root.join("snapshots"));
+        let log_dir = root.join("log");
+        let snapshot_dir = root.join("snapshots");
         log_dir.make_dirs().unwrap();
         snapshot_dir.make_dirs().unwrap();
         let sealing = Sealing {

@@ -136,7 +136,8 @@ impl Engine {
         entries: Vec<(Entry, Option<ApplyResponder<TypeConfig>>)>,
     ) -> io::Result<()> {
         let mut replies = Vec::with_capacity(entries.len());
-        let (mut last_index, mut applied) = (None, Ok(()));
+        let mut last_index = None;
+        let mut applied = Ok(());
         for (entry, responder) in entries {
             let id = entry.log_id;
             let reply = match &entry.payload {
@@ -253,7 +254,8 @@ impl RaftStateMachine<TypeConfig> for Driver {
             done,
         })
         .await??;
-        let (snapshots, described) = (self.snapshots.clone(), meta.clone());
+        let snapshots = self.snapshots.clone();
+        let described = meta.clone();
         blocking(move || snapshots.adopt(&described, &snapshot)).await??;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();

@@ -33,7 +33,7 @@ pub(crate) struct ElectionTimer {
     pub(crate) network: Network,
     pub(crate) timing: AdaptiveTiming,
     pub(crate) status: watch::Receiver<Status>,
-    pub(crate) heard: Arc<Mutex<LeaderContact>>,
+    pub(crate) contact: Arc<Mutex<LeaderContact>>,
     pub(crate) called: Arc<Notify>,
     /// The last term in which this member was the leader, and when that began.
     pub(crate) elected: Option<(u64, std::time::Instant)>,
@@ -118,8 +118,8 @@ impl ElectionTimer {
         let turn = u32::try_from(before.count()).unwrap_or(u32::MAX);
         let is_alone = status.members.iter().all(|member| member.id == self.id);
         let timing = self.timing.current();
-        self.heard().borne = timing.election_max;
-        let election_deadline = self.heard().election_deadline(&timing, turn, is_alone);
+        self.contact().borne = timing.election_max;
+        let election_deadline = self.contact().election_deadline(&timing, turn, is_alone);
         let left = match election_deadline {
             Some(at) => at.saturating_duration_since(clock::now()),
             None => timing.election_max,
@@ -135,7 +135,7 @@ impl ElectionTimer {
             // A late wake-up means that this host was paused or short of CPU. Postpone the
             // election, because the leader's messages may still be unread, and the leader may have
             // been paused too.
-            self.heard().hold(clock::now() + timing.heartbeat);
+            self.contact().hold(clock::now() + timing.heartbeat);
         }
         Some(())
     }
@@ -144,17 +144,17 @@ impl ElectionTimer {
     /// leader, then starts an election.
     async fn campaign(&mut self, status: &Status) -> Option<()> {
         let began = clock::now();
-        self.heard().stands = true;
+        self.contact().stands = true;
         // The silence may mean that the network has become slower.
         self.timing.probe_all();
         let pre_vote_granted = self.pre_vote_granted(status, began).await;
         let timing = self.timing.current();
         // Postpone the next campaign, because `status` may not show this attempt's result
         // immediately.
-        self.heard().end_campaign(clock::now() + timing.lease / 4);
+        self.contact().end_campaign(clock::now() + timing.lease / 4);
         let now = clock::now();
-        if pre_vote_granted? && self.heard().begin_self_vote(began, now, &timing) {
-            let silence = self.heard().silence(began);
+        if pre_vote_granted? && self.contact().begin_self_vote(began, now, &timing) {
+            let silence = self.contact().silence(began);
             tracing::info!(
                 ?silence,
                 "no contact with a leader and pre-vote succeeded; starting an election"
@@ -162,7 +162,7 @@ impl ElectionTimer {
             let asked = self.consensus.trigger().elect(false).await;
             // Accept leaders' messages again. From here on, openraft checks them against the new
             // term.
-            self.heard().is_deaf = false;
+            self.contact().is_deaf = false;
             asked.ok()?;
             // Wait for the term to increase. openraft may take a while to start the election, and
             // triggering it again would increment the term again.
@@ -181,11 +181,14 @@ impl ElectionTimer {
         status: &Status,
         began: std::time::Instant,
     ) -> Option<bool> {
-        let (network, request, timing) =
-            (self.network.clone(), self.request(), self.timing.clone());
+        let network = self.network.clone();
+        let request = self.request();
+        let timing = self.timing.clone();
         let others = status.members.iter().filter(|member| member.id != self.id);
         let ask = |member: Member, pause: Duration| {
-            let (network, request, timing) = (network.clone(), request.clone(), timing.clone());
+            let network = network.clone();
+            let request = request.clone();
+            let timing = timing.clone();
             async move {
                 tokio::time::sleep(pause).await;
                 let timing = timing.towards(member.id);
@@ -210,22 +213,21 @@ impl ElectionTimer {
                 changed = self.status.changed() => return changed.ok().map(|()| false),
                 Some(answer) = asked.next() => answer,
             };
-            if !self.heard().may_continue(began) {
+            if !self.contact().may_continue(began) {
                 return Some(false);
             }
-            match would {
-                true => missing -= 1,
-                false => asked.push(ask(member, pause)),
+            if would {
+                missing -= 1;
+            } else {
+                asked.push(ask(member, pause))
             }
         }
         Some(true)
     }
 
     fn request(&self) -> VoteRequest<TypeConfig> {
-        let (server, data) = (
-            self.consensus.server_metrics(),
-            self.consensus.data_metrics(),
-        );
+        let server = self.consensus.server_metrics();
+        let data = self.consensus.data_metrics();
         let term = server.borrow_watched().vote.leader_id.term + 1;
         let candidate = LeaderId {
             term,
@@ -235,8 +237,8 @@ impl ElectionTimer {
         VoteRequest::new(Vote::from_leader_id(candidate, false), last)
     }
 
-    fn heard(&self) -> MutexGuard<'_, LeaderContact> {
-        self.heard.lock().expect("lock poisoned")
+    fn contact(&self) -> MutexGuard<'_, LeaderContact> {
+        self.contact.lock().expect("lock poisoned")
     }
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct LeaderContact {
     /// without interruption.
     leader: Option<(MemberId, Instant)>,
     /// The previous leader, and when its last message was accepted.
-    former: Option<(MemberId, Instant)>,
+    previous: Option<(MemberId, Instant)>,
     /// The longest gap between messages from a leader that was still alive, in the current and in
     /// the previous window.
     longest: [Duration; 2],
@@ -59,7 +59,7 @@ impl LeaderContact {
             spoken: None,
             at: None,
             leader: None,
-            former: None,
+            previous: None,
             longest: [Duration::ZERO; 2],
             borne,
             unanswered: 0,
@@ -115,7 +115,7 @@ impl LeaderContact {
     /// accepting it may involve a disk write.
     pub(crate) fn follows(&mut self, leader: MemberId, now: Instant) {
         if self.leader.is_none_or(|(known, _)| known != leader) {
-            self.former = self.leader.map(|(id, _)| id).zip(self.at);
+            self.previous = self.leader.map(|(id, _)| id).zip(self.at);
             self.leader = Some((leader, now));
         }
         self.at = Some(now);
@@ -126,7 +126,7 @@ impl LeaderContact {
     /// sender is the previous leader, it was replaced while still alive, so the time since its last
     /// accepted message is recorded as a gap.
     pub(crate) fn refuses(&mut self, leader: MemberId, now: Instant) {
-        if let Some((_, at)) = self.former.take_if(|(former, _)| *former == leader) {
+        if let Some((_, at)) = self.previous.take_if(|(previous, _)| *previous == leader) {
             self.remember(now - at, now);
         }
     }
@@ -176,14 +176,14 @@ impl LeaderContact {
             return Some((spoken + at_least).max(self.held_until));
         }
         let is_known = |since: Instant| spoken - since >= timing.election_max;
-        let patience = match self.leader {
+        let time_limit = match self.leader {
             Some((_, since)) if is_known(since) => {
                 let longest = self.longest[0].max(self.longest[1]);
                 (longest * 2).clamp(at_least, timing.election_max)
             }
             _ => timing.election_max,
         };
-        let in_turn = spoken + patience + timing.lease / 16 * turn;
+        let in_turn = spoken + time_limit + timing.lease / 16 * turn;
         Some(in_turn.max(self.held_until))
     }
 
@@ -233,17 +233,17 @@ mod tests {
     /// Returns the election timeout after leader messages that arrived with these gaps.
     fn patience(silences_ms: impl IntoIterator<Item = u64>) -> Duration {
         let mut now = Instant::now();
-        let mut heard = LeaderContact::new(now, TIMING.election_max);
+        let mut contact = LeaderContact::new(now, TIMING.election_max);
         for silence in silences_ms {
             now += Duration::from_millis(silence);
-            hear(&mut heard, 1, now);
+            hear(&mut contact, 1, now);
         }
-        heard.election_deadline(&TIMING, 0, false).unwrap() - now
+        contact.election_deadline(&TIMING, 0, false).unwrap() - now
     }
 
-    fn hear(heard: &mut LeaderContact, leader: MemberId, now: Instant) {
-        heard.on_leader_message(leader, now);
-        heard.follows(leader, now);
+    fn hear(contact: &mut LeaderContact, leader: MemberId, now: Instant) {
+        contact.on_leader_message(leader, now);
+        contact.follows(leader, now);
     }
 
     #[test]
@@ -270,17 +270,17 @@ mod tests {
         // of leader 2.
         let patience = |who, after| {
             let mut now = Instant::now();
-            let mut heard = LeaderContact::new(now, TIMING.election_max);
+            let mut contact = LeaderContact::new(now, TIMING.election_max);
             for leader in [1, 2] {
                 for beat in 0..50 {
                     now += TIMING.heartbeat;
-                    hear(&mut heard, leader, now);
+                    hear(&mut contact, leader, now);
                     if (leader, beat) == (2, after) {
-                        heard.refuses(who, now);
+                        contact.refuses(who, now);
                     }
                 }
             }
-            heard.election_deadline(&TIMING, 0, false).unwrap() - now
+            contact.election_deadline(&TIMING, 0, false).unwrap() - now
         };
         assert!(patience(3, 6) < TIMING.lease * 2);
         assert_eq!(patience(1, 6), TIMING.election_max);
@@ -291,68 +291,68 @@ mod tests {
     #[test]
     fn member_ahead_of_a_candidate_campaigns_early() {
         let now = Instant::now();
-        let mut heard = LeaderContact::new(now, TIMING.election_max);
-        heard.calls();
+        let mut contact = LeaderContact::new(now, TIMING.election_max);
+        contact.calls();
         let soon = now + TIMING.lease + TIMING.lease / 32;
-        assert_eq!(heard.election_deadline(&TIMING, 2, false), Some(soon));
-        hear(&mut heard, 1, now);
+        assert_eq!(contact.election_deadline(&TIMING, 2, false), Some(soon));
+        hear(&mut contact, 1, now);
         let late = now + TIMING.election_max;
-        assert_eq!(heard.election_deadline(&TIMING, 0, false), Some(late));
+        assert_eq!(contact.election_deadline(&TIMING, 0, false), Some(late));
         // A sole voter still waits, because the old leader may hold a read lease that relies on it.
-        assert_eq!(heard.election_deadline(&TIMING, 0, true), Some(soon));
+        assert_eq!(contact.election_deadline(&TIMING, 0, true), Some(soon));
         // A leader's message arrived just before the other member's request.
-        heard.calls();
-        assert_eq!(heard.election_deadline(&TIMING, 0, false), Some(soon));
+        contact.calls();
+        assert_eq!(contact.election_deadline(&TIMING, 0, false), Some(soon));
     }
 
     #[test]
     fn candidate_acknowledges_nothing_while_voting_for_itself() {
         let now = Instant::now();
         let later = now + TIMING.lease;
-        let mut heard = LeaderContact::new(now, TIMING.election_max);
-        hear(&mut heard, 1, now);
+        let mut contact = LeaderContact::new(now, TIMING.election_max);
+        hear(&mut contact, 1, now);
         let soon = later - TIMING.heartbeat;
         assert!(
-            !heard.begin_self_vote(soon, soon, &TIMING),
+            !contact.begin_self_vote(soon, soon, &TIMING),
             "a lease depends on it"
         );
-        assert!(!heard.may_be_new(soon, &TIMING));
-        assert!(heard.begin_self_vote(later, later, &TIMING));
-        assert!(heard.may_be_new(later, &TIMING));
-        assert!(!heard.may_be_new(later + TIMING.election_max * 2, &TIMING));
-        assert!(!heard.on_leader_message(1, later + TIMING.heartbeat));
-        heard.is_deaf = false;
+        assert!(!contact.may_be_new(soon, &TIMING));
+        assert!(contact.begin_self_vote(later, later, &TIMING));
+        assert!(contact.may_be_new(later, &TIMING));
+        assert!(!contact.may_be_new(later + TIMING.election_max * 2, &TIMING));
+        assert!(!contact.on_leader_message(1, later + TIMING.heartbeat));
+        contact.is_deaf = false;
         let much_later = later + TIMING.lease * 2;
         assert!(
-            !heard.begin_self_vote(later, much_later, &TIMING),
+            !contact.begin_self_vote(later, much_later, &TIMING),
             "a leader has made contact since"
         );
-        assert!(heard.on_leader_message(1, much_later));
+        assert!(contact.on_leader_message(1, much_later));
     }
 
     #[test]
     fn one_of_two_simultaneous_candidates_continues() {
         let now = Instant::now();
         let until = now + TIMING.lease;
-        let mut heard = LeaderContact::new(now, TIMING.election_max);
-        heard.stands = true;
-        heard.yields(false, until);
-        assert!(heard.may_continue(now));
-        heard.yields(true, until);
-        assert!(!heard.may_continue(now));
-        assert!(heard.may_continue(until));
+        let mut contact = LeaderContact::new(now, TIMING.election_max);
+        contact.stands = true;
+        contact.yields(false, until);
+        assert!(contact.may_continue(now));
+        contact.yields(true, until);
+        assert!(!contact.may_continue(now));
+        assert!(contact.may_continue(until));
     }
 
     #[test]
     fn no_campaign_while_a_lease_may_be_active() {
         let now = Instant::now();
-        let mut heard = LeaderContact::new(now - Duration::from_secs(9), TIMING.election_max);
-        hear(&mut heard, 1, now);
-        let stands = heard.election_deadline(&TIMING, 0, false).unwrap();
-        assert!(!heard.is_over(now + TIMING.read_lease(), &TIMING));
-        assert!(heard.is_over(stands, &TIMING));
-        assert!(heard.election_deadline(&TIMING, 1, false).unwrap() > stands);
-        heard.lost = Some(crate::types::log_id(1, 1, 1));
-        assert_eq!(heard.election_deadline(&TIMING, 0, false), None);
+        let mut contact = LeaderContact::new(now - Duration::from_secs(9), TIMING.election_max);
+        hear(&mut contact, 1, now);
+        let stands = contact.election_deadline(&TIMING, 0, false).unwrap();
+        assert!(!contact.is_over(now + TIMING.read_lease(), &TIMING));
+        assert!(contact.is_over(stands, &TIMING));
+        assert!(contact.election_deadline(&TIMING, 1, false).unwrap() > stands);
+        contact.lost = Some(crate::types::log_id(1, 1, 1));
+        assert_eq!(contact.election_deadline(&TIMING, 0, false), None);
     }
 }

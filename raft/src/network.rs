@@ -353,7 +353,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
     /// during a long one.
     fn backoff(&self) -> Option<Backoff> {
         let timing = self.timing();
-        let (first, last) = (timing.heartbeat / 2, timing.election_max);
+        let first = timing.heartbeat / 2;
+        let last = timing.election_max;
         Some(Backoff::new((0..).map(move |attempt: u32| {
             (first * 2u32.saturating_pow(attempt.min(16))).min(last)
         })))

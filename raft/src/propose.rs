@@ -125,8 +125,8 @@ impl Proposer {
         }
         let (reply, outcome) = oneshot::channel();
         let proposal = Proposal { data, reply };
-        let patience = || self.timing.current().patience();
-        match self.queue.send(proposal, patience).await {
+        let time_limit = || self.timing.current().patience();
+        match self.queue.send(proposal, time_limit).await {
             Ok(()) => {}
             Err(SendError::Closed) => return Err(ProposeError::Stopped),
             Err(SendError::Full) => return Err(ProposeError::Busy),

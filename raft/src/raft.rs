@@ -216,8 +216,8 @@ impl Raft {
         if status.is_leader() && status.members.len() == 1 {
             return Some(clock::now());
         }
-        let heard = self.inner.parts.server.heard().at;
-        heard.max(status.last_quorum_ack)
+        let contact = self.inner.parts.server.contact().at;
+        contact.max(status.last_quorum_ack)
     }
 
     /// Subscribes to changes of the leader, the membership and this member's health. Log positions

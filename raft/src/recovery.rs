@@ -104,7 +104,8 @@ async fn read(
     sealing: Option<&Sealing>,
     machine: &mut impl Machine,
 ) -> Result<Position, StartError> {
-    let (log_dir, snapshots_dir) = (dir.log(), dir.snapshots());
+    let log_dir = dir.log();
+    let snapshots_dir = dir.snapshots();
     let known = log.get_log_state().await.map_err(at(&log_dir))?;
     let first = known.last_purged_log_id.map_or(0, |id| id.index + 1);
     let mut last = None;

@@ -179,7 +179,8 @@ async fn build(
         Worker::start("raft-machine", move || engine.run()).map_err(at(&config.dir))?;
     let (status_now, status) = watch::channel(Status::unknown(config.id));
     let timing = AdaptiveTiming::new(config.timing, log_thread.flush_times());
-    let (log_space, growth) = (log.space(), driver.growth());
+    let log_space = log.space();
+    let growth = driver.growth();
     let network = Network::new(config.id, timing.clone(), transport, status.clone());
     let log_stats = Box::new(log_thread.stats());
     let consensus = Consensus::new(config.id, Arc::new(settings), network.clone(), log, driver)
@@ -216,7 +217,7 @@ async fn build(
     TypeConfig::spawn(members.clone().step_down_when_removed(status.clone()));
     let (proposer, task) = Proposer::new(consensus.clone(), timing.clone(), status.clone(), paused);
     TypeConfig::spawn(task.run());
-    let heard = Arc::new(Mutex::new(LeaderContact::new(
+    let contact = Arc::new(Mutex::new(LeaderContact::new(
         clock::now(),
         config.timing.election_max,
     )));
@@ -227,7 +228,7 @@ async fn build(
         network: network.clone(),
         timing: timing.clone(),
         status: status.clone(),
-        heard: heard.clone(),
+        contact: contact.clone(),
         called: called.clone(),
         elected: None,
     };
@@ -245,7 +246,7 @@ async fn build(
         snapshots,
         votes_from,
         incoming: Arc::default(),
-        heard,
+        contact,
         called,
         timing,
     };
@@ -270,7 +271,8 @@ async fn build(
 /// Publishes the member's status whenever openraft's server metrics change, and once more when it
 /// stops. Log positions change with every write and do not trigger an update.
 async fn publish_status(consensus: Consensus, status: watch::Sender<Status>) {
-    let (metrics, mut changes) = (consensus.metrics(), consensus.server_metrics());
+    let metrics = consensus.metrics();
+    let mut changes = consensus.server_metrics();
     loop {
         // openraft updates both sets of metrics together, on this thread.
         status.send_replace(Status::from_metrics(&metrics.borrow_watched()));

@@ -120,7 +120,7 @@ pub(crate) fn open(
         },
         (Some(sealing), true) => match (sealing.seal.open(place, bytes), &sealing.former) {
             (Ok(bytes), _) => Ok(opened(bytes, true)),
-            (Err(_), Former::Seal(former)) => Ok(opened(former.open(place, bytes)?, false)),
+            (Err(_), Former::Seal(previous)) => Ok(opened(previous.open(place, bytes)?, false)),
             (Err(error), _) => Err(error.into()),
         },
     }
@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn sealed_data_opens_only_intact_in_place_and_with_its_key() {
-        let (seal, other) = (Seal::new(&[1; 32]), Seal::new(&[2; 32]));
+        let seal = Seal::new(&[1; 32]);
+        let other = Seal::new(&[2; 32]);
         let bytes = sealed(&seal, b"here");
         assert_ne!(bytes, sealed(&seal, b"here"), "a nonce was reused");
         assert_eq!(seal.open(b"here", &bytes).unwrap(), b"body");
@@ -156,8 +157,10 @@ mod tests {
 
     #[test]
     fn older_files_are_taken_only_as_long_as_there_may_be_some() {
-        let (seal, older) = (Seal::new(&[1; 32]), Seal::new(&[2; 32]));
-        let (new, old) = (sealed(&seal, b"x"), sealed(&older, b"x"));
+        let seal = Seal::new(&[1; 32]);
+        let older = Seal::new(&[2; 32]);
+        let new = sealed(&seal, b"x");
+        let old = sealed(&older, b"x");
         let try_all = |former| {
             let sealing = Sealing {
                 seal: seal.clone(),

@@ -75,13 +75,12 @@ impl SealedFile {
             },
             is_current: true,
         };
-        opened.is_current = match is_sealed {
-            true => opened.block(0)?.is_current,
-            false => {
-                seal::open(sealing, false, &[], &[])
-                    .map_err(invalid)?
-                    .is_current
-            }
+        opened.is_current = if is_sealed {
+            opened.block(0)?.is_current
+        } else {
+            seal::open(sealing, false, &[], &[])
+                .map_err(invalid)?
+                .is_current
         };
         Ok(opened)
     }
@@ -282,11 +281,13 @@ mod tests {
     #[test]
     fn blocks_cannot_change_places_or_files() {
         let dir = tempfile::tempdir().unwrap();
-        let (one, two) = (dir.path().join("one"), dir.path().join("two"));
+        let one = dir.path().join("one");
+        let two = dir.path().join("two");
         let bytes = vec![5; 3 * BLOCK_BYTES];
         write(&one, &bytes, BLOCK_BYTES);
         write(&two, &bytes, BLOCK_BYTES);
-        let (good, other) = (fs::read(&one).unwrap(), fs::read(&two).unwrap());
+        let good = fs::read(&one).unwrap();
+        let other = fs::read(&two).unwrap();
         let block = |number: usize| {
             let begin = HEADER_BYTES + number * SEALED_BLOCK_BYTES;
             begin..begin + SEALED_BLOCK_BYTES

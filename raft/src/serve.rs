@@ -33,7 +33,7 @@ pub(crate) struct Server {
     /// this member's earlier acknowledgement, which openraft does not persist.
     pub(crate) votes_from: Instant,
     pub(crate) incoming: Arc<Mutex<Option<Incoming>>>,
-    pub(crate) heard: Arc<Mutex<LeaderContact>>,
+    pub(crate) contact: Arc<Mutex<LeaderContact>>,
     /// Wakes the election timer when this member should campaign immediately.
     pub(crate) called: Arc<Notify>,
     pub(crate) timing: AdaptiveTiming,
@@ -53,14 +53,14 @@ struct Unanswered<'a>(&'a Server);
 
 impl<'a> Unanswered<'a> {
     fn new(server: &'a Server) -> Self {
-        server.heard().unanswered += 1;
+        server.contact().unanswered += 1;
         Self(server)
     }
 }
 
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
-        self.0.heard().unanswered -= 1;
+        self.0.contact().unanswered -= 1;
     }
 }
 
@@ -82,9 +82,10 @@ impl Server {
         let consensus = &self.consensus;
         match request.ask {
             RequestBody::Append(append) => {
-                let (is_heartbeat, last) = (append.entries.is_empty(), append.entries.last());
+                let is_heartbeat = append.entries.is_empty();
+                let last = append.entries.last();
                 let last = last.map(|entry| entry.log_id).or(append.prev_log_id);
-                if !self.heard().on_leader_message(request.from, clock::now()) {
+                if !self.contact().on_leader_message(request.from, clock::now()) {
                     return Err(Refusal::NotNow);
                 }
                 let _unanswered = Unanswered::new(self);
@@ -127,23 +128,24 @@ impl Server {
         is_heartbeat: bool,
         last: Option<LogId>,
     ) {
-        let (mut heard, now) = (self.heard(), clock::now());
+        let mut contact = self.contact();
+        let now = clock::now();
         if matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            return heard.refuses(from, now);
+            return contact.refuses(from, now);
         }
-        heard.follows(from, now);
+        contact.follows(from, now);
         if !response.is_conflict() {
-            if heard.lost.take_if(|lost| last >= Some(*lost)).is_some() {
+            if contact.lost.take_if(|lost| last >= Some(*lost)).is_some() {
                 tracing::info!("this member has recovered the entries that its disk had lost");
             }
-        } else if is_heartbeat && last > heard.lost {
+        } else if is_heartbeat && last > contact.lost {
             // A heartbeat carries the ID of the last entry that this member acknowledged, so a
             // conflict means that this member has lost that entry.
             tracing::warn!(
                 "this member's disk was rolled back to an older state: acknowledged entries are missing \
                  and will be replicated from the leader again"
             );
-            heard.lost = last;
+            contact.lost = last;
         }
     }
 
@@ -162,14 +164,14 @@ impl Server {
         request.leadership_transfer = true;
         let response = self.consensus.vote(request).await.map_err(refusal)?;
         if response.vote_granted {
-            let mut heard = self.heard();
+            let mut contact = self.contact();
             // A leader's message that arrived meanwhile may have been acknowledged before the vote
             // was cast, which renews that leader's lease. Do not report the vote to the candidate
             // in that case.
-            if !is_wanted && !heard.is_silent_since(asked) {
+            if !is_wanted && !contact.is_silent_since(asked) {
                 return Err(Refusal::NotNow);
             }
-            heard.yields(from > self.id, clock::now() + self.timing.current().lease);
+            contact.yields(from > self.id, clock::now() + self.timing.current().lease);
         }
         Ok(response)
     }
@@ -185,23 +187,24 @@ impl Server {
         let last = request.last_log_id;
         let mut response = self.consensus.pre_vote(request).await.map_err(refusal)?;
         response.vote_granted = last >= response.last_log_id;
-        let mut heard = self.heard();
+        let mut contact = self.contact();
         if response.vote_granted {
-            heard.yields(from > self.id, clock::now() + self.timing.current().lease);
+            contact.yields(from > self.id, clock::now() + self.timing.current().lease);
         } else {
-            heard.calls();
+            contact.calls();
             self.called.notify_one();
         }
         Ok(response)
     }
 
     fn check_may_vote(&self, request: &VoteRequest<TypeConfig>) -> Result<(), Refusal> {
-        let (heard, now) = (self.heard(), clock::now());
-        if now < self.votes_from || request.last_log_id < heard.lost {
+        let contact = self.contact();
+        let now = clock::now();
+        if now < self.votes_from || request.last_log_id < contact.lost {
             return Err(Refusal::NotNow);
         }
         // If this member is the leader, its own lease must have expired too.
-        let is_over = heard.is_over(now, &self.timing.current()) && !self.leads(&heard, now);
+        let is_over = contact.is_over(now, &self.timing.current()) && !self.leads(&contact, now);
         if is_over || request.leadership_transfer {
             Ok(())
         } else {
@@ -211,19 +214,20 @@ impl Server {
 
     /// Returns whether this member is the leader and either has a recent quorum acknowledgement or
     /// was only just elected.
-    fn leads(&self, heard: &LeaderContact, now: Instant) -> bool {
-        let (timing, metrics) = (self.timing.current(), self.consensus.metrics());
+    fn leads(&self, contact: &LeaderContact, now: Instant) -> bool {
+        let timing = self.timing.current();
+        let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
         let answered = metrics.last_quorum_acked.as_ref();
         metrics.state == ServerState::Leader
             && match answered {
                 Some(at) => at.elapsed() < timing.lease,
-                None => heard.may_be_new(now, &timing),
+                None => contact.may_be_new(now, &timing),
             }
     }
 
-    pub(crate) fn heard(&self) -> MutexGuard<'_, LeaderContact> {
-        self.heard.lock().expect("lock poisoned")
+    pub(crate) fn contact(&self) -> MutexGuard<'_, LeaderContact> {
+        self.contact.lock().expect("lock poisoned")
     }
 
     /// Stores a snapshot chunk, and installs the snapshot after the last one.
@@ -233,7 +237,8 @@ impl Server {
         piece: SnapshotChunk,
     ) -> Result<Response, Refusal> {
         let vote = piece.vote;
-        let (incoming, snapshots) = (self.incoming.clone(), self.snapshots.clone());
+        let incoming = self.incoming.clone();
+        let snapshots = self.snapshots.clone();
         let complete = blocking(move || {
             let mut incoming = incoming.lock().expect("lock poisoned");
             let next = receive(&mut incoming, &snapshots, from, &piece)?;
@@ -248,7 +253,7 @@ impl Server {
             Err(next) => return Ok(Response::SnapshotPiece { next }),
         };
         // A snapshot renews the leader's lease, as entries do.
-        if !self.heard().on_leader_message(from, clock::now()) {
+        if !self.contact().on_leader_message(from, clock::now()) {
             return Err(Refusal::NotNow);
         }
         let _unanswered = Unanswered::new(self);

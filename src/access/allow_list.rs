@@ -40,9 +40,10 @@ pub(crate) fn within(
     };
     let mut reasons = Vec::new();
     keep_known(fields, "", &mut reasons, check);
-    match reasons.is_empty() {
-        true => Ok(()),
-        false => Err(reasons.join(", ")),
+    if reasons.is_empty() {
+        Ok(())
+    } else {
+        Err(reasons.join(", "))
     }
 }
 
@@ -70,18 +71,20 @@ impl Reasons {
 
     /// Returns one denial with all the reasons, or `Ok` if there are none.
     pub(crate) fn into_result(self) -> Result<(), Denied> {
-        match self.0.is_empty() {
-            true => Ok(()),
-            false => Err(Denied::unless_admin(self.0.join("; "))),
+        if self.0.is_empty() {
+            Ok(())
+        } else {
+            Err(Denied::unless_admin(self.0.join("; ")))
         }
     }
 }
 
 /// Denies anything but a zero value.
 pub(crate) fn unless_trivial(value: &Value, why: &str) -> Verdict {
-    match is_trivial(value) {
-        true => Ok(()),
-        false => Err(why.to_owned()),
+    if is_trivial(value) {
+        Ok(())
+    } else {
+        Err(why.to_owned())
     }
 }
 

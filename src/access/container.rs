@@ -44,9 +44,10 @@ impl Policy<'_> {
     /// Checks whether an operator would be allowed to create an existing container, given the
     /// `HostConfig` that the engine reports for it.
     pub fn existing_container(&self, shown: &Value) -> Result<(), Denied> {
-        denied(match shown.is_object() {
-            true => self.isolation(&mut shown.clone()),
-            false => Err("its HostConfig is unknown".to_owned()),
+        denied(if shown.is_object() {
+            self.isolation(&mut shown.clone())
+        } else {
+            Err("its HostConfig is unknown".to_owned())
         })
     }
 
@@ -180,7 +181,7 @@ mod tests {
 
     use super::*;
 
-    fn judge(host_config: Value) -> Result<(), Denied> {
+    fn evaluate(host_config: Value) -> Result<(), Denied> {
         let allowed = ["/mnt/shared".to_owned()];
         new_container(
             &mut json!({"Image": "a", "HostConfig": host_config}),
@@ -205,7 +206,7 @@ mod tests {
             json!({"Mounts": [{"Type": "volume", "Source": "data", "Target": "/d",
                 "VolumeOptions": {"DriverConfig": {"Name": "local"}}}]}),
         ] {
-            assert_eq!(judge(ordinary.clone()), Ok(()), "{ordinary}");
+            assert_eq!(evaluate(ordinary.clone()), Ok(()), "{ordinary}");
         }
     }
 
@@ -305,7 +306,7 @@ mod tests {
                 "InventedLater is not on the allow list",
             ),
         ] {
-            let error = judge(dangerous.clone()).unwrap_err().why;
+            let error = evaluate(dangerous.clone()).unwrap_err().why;
             assert!(error.contains(reason), "{dangerous}: {error}");
         }
         let elsewhere = json!({"Image": "a", "hostconfig": {"Privileged": true}});
@@ -373,16 +374,17 @@ mod tests {
             let spelled: String = "Privileged"
                 .chars()
                 .zip(upper)
-                .map(|(letter, upper)| match upper {
-                    true => letter.to_ascii_uppercase(),
-                    false => letter.to_ascii_lowercase(),
+                .map(|(letter, upper)| if upper {
+                    letter.to_ascii_uppercase()
+                } else {
+                    letter.to_ascii_lowercase()
                 })
                 .collect();
             let reason = match spelled.as_str() {
                 "Privileged" => "grants root access",
                 _ => "is not on the allow list",
             };
-            let error = judge(json!({spelled.clone(): true})).unwrap_err().why;
+            let error = evaluate(json!({spelled.clone(): true})).unwrap_err().why;
             prop_assert!(error.contains(reason), "{spelled}: {error}");
         }
     }

@@ -56,13 +56,13 @@ impl Policy<'_> {
         let new = change.content.as_ref().map(|content| {
             serde_json::from_slice::<Value>(content.body.expose()).unwrap_or_default()
         });
-        match is_rbac {
-            true => self.grant(key, stored.as_ref(), new.as_ref()),
+        if is_rbac {
+            self.grant(key, stored.as_ref(), new.as_ref())
+        } else if new.is_some_and(|it| matches_any_host(&it)) {
             // Its routes may be created later, by another caller's write.
-            false if new.is_some_and(|it| matches_any_host(&it)) => {
-                self.cluster_wide("an Ingress without a host")
-            }
-            false => Ok(()),
+            self.cluster_wide("an Ingress without a host")
+        } else {
+            Ok(())
         }
     }
 
@@ -88,11 +88,10 @@ impl Policy<'_> {
             });
         }
         // An account's bindings, not a role, determine which resources it writes.
-        match *key != token_key_document()
-            && (self.account.is_some() || is_allowed(&self.subject()))
-        {
-            true => Ok(()),
-            false => Err(Denied::unless_admin(format!("only admins write {key}"))),
+        if *key != token_key_document() && (self.account.is_some() || is_allowed(&self.subject())) {
+            Ok(())
+        } else {
+            Err(Denied::unless_admin(format!("only admins write {key}")))
         }
     }
 
@@ -103,7 +102,8 @@ impl Policy<'_> {
         stored: Option<&Value>,
         new: Option<&Value>,
     ) -> Result<(), Denied> {
-        let (rbac, subject) = (self.rbac(), self.subject());
+        let rbac = self.rbac();
+        let subject = self.subject();
         let check = |object: &Value| {
             let verdict = rbac.check_write(&subject, &key.resource, object);
             verdict.map_err(Denied::unless_admin)

@@ -139,11 +139,12 @@ fn is_harmless(key: &str) -> bool {
 /// Checks the capabilities that are added to a container's defaults.
 pub(crate) fn capabilities(added: &[String]) -> Verdict {
     all(added, |name| {
-        match CAPABILITIES.contains(&capability_name(name).as_str()) {
-            true => Ok(()),
-            false => Err(format!(
+        if CAPABILITIES.contains(&capability_name(name).as_str()) {
+            Ok(())
+        } else {
+            Err(format!(
                 "capability {name} grants privileged access to the node"
-            )),
+            ))
         }
     })
 }
@@ -168,12 +169,13 @@ pub(crate) fn network(name: &str) -> Verdict {
         return Err("it shares a namespace with the host or another container".to_owned());
     }
     let is_id = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-    match is_id {
-        true => Err(format!(
+    if is_id {
+        Err(format!(
             "{name} could be a network ID, because it has only hexadecimal digits; use a network \
              name that contains another character"
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
@@ -198,9 +200,10 @@ pub(crate) fn gpus(request: &mut Value) -> Verdict {
 fn hides(value: &Value, usual: &[&str]) -> Verdict {
     let hidden = texts(value);
     let hides = |path: &&str| hidden.iter().any(|it| it == path);
-    match value.is_null() || usual.iter().all(hides) {
-        true => Ok(()),
-        false => Err("it exposes protected paths in the host's /proc and /sys".to_owned()),
+    if value.is_null() || usual.iter().all(hides) {
+        Ok(())
+    } else {
+        Err("it exposes protected paths in the host's /proc and /sys".to_owned())
     }
 }
 

@@ -11,11 +11,12 @@ const SANDBOX_REPOSITORY: &str = "swarmr.invalid/sandbox";
 
 /// Authorizes the sources of an image import. The engine downloads anything other than `-`.
 pub fn import_source<'a>(sources: impl IntoIterator<Item = &'a str>) -> Result<(), Denied> {
-    match sources.into_iter().all(|it| matches!(it, "" | "-")) {
-        true => Ok(()),
-        false => Err(Denied::unless_admin(
+    if sources.into_iter().all(|it| matches!(it, "" | "-")) {
+        Ok(())
+    } else {
+        Err(Denied::unless_admin(
             "the node would download the image from a URL; upload the archive instead",
-        )),
+        ))
     }
 }
 

@@ -39,9 +39,10 @@ fn destination(value: &Value, allowed: &[String]) -> Verdict {
     if allowed.iter().any(|it| it == address) {
         return Ok(());
     }
-    let target = match address.to_ascii_lowercase().starts_with("unix") {
-        true => "a Unix socket on the host",
-        false => "an address that is not allowed",
+    let target = if address.to_ascii_lowercase().starts_with("unix") {
+        "a Unix socket on the host"
+    } else {
+        "an address that is not allowed"
     };
     Err(format!(
         "logs would be sent to {address}, {target} (an admin can allow it with swarmr update \

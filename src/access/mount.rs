@@ -34,9 +34,10 @@ pub(crate) fn bind(bind: &str, allowed: &[String]) -> Verdict {
     };
     source(from, "", allowed)?;
     let mut options = rest.split([':', ',']).skip(1);
-    match options.any(|it| matches!(it, "shared" | "rshared" | "slave" | "rslave")) {
-        true => Err(PROPAGATES.to_owned()),
-        false => Ok(()),
+    if options.any(|it| matches!(it, "shared" | "rshared" | "slave" | "rslave")) {
+        Err(PROPAGATES.to_owned())
+    } else {
+        Ok(())
     }
 }
 

@@ -33,9 +33,10 @@ pub fn proposal(role: ClientRole, op: &Op, state: &State) -> Result<(), Denied> 
 /// Like [`proposal`], for a client whose roles are limited to namespaces. `state` must be the whole
 /// cluster's.
 pub fn namespaced_proposal(roles: &NamespaceRoles, op: &Op, state: &State) -> Result<(), Denied> {
-    match roles.0.values().any(|role| *role >= ClientRole::Operator) && !is_internal(op) {
-        true => of_operator(op, &Policy::new(state).limited_to(Some(roles))),
-        false => proposal(ClientRole::Viewer, op, state),
+    if roles.0.values().any(|role| *role >= ClientRole::Operator) && !is_internal(op) {
+        of_operator(op, &Policy::new(state).limited_to(Some(roles)))
+    } else {
+        proposal(ClientRole::Viewer, op, state)
     }
 }
 
@@ -48,9 +49,10 @@ pub fn account_proposal(
     state: &State,
 ) -> Result<(), Denied> {
     let policy = Policy::new(state).limited_to(roles);
-    match is_internal(op) {
-        true => proposal(ClientRole::Operator, op, state),
-        false => of_operator(op, &policy.acting_as(Some(account))),
+    if is_internal(op) {
+        proposal(ClientRole::Operator, op, state)
+    } else {
+        of_operator(op, &policy.acting_as(Some(account)))
     }
 }
 
@@ -135,7 +137,7 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         Op::RemoveSelectorService { name } => existing_selector_service(name, policy),
         // A policy selects only tasks of its own namespace, and its peers grant nothing there.
         Op::WriteNetworkPolicy { spec, .. } => {
-            labelled("network policy", (&spec.name, &spec.labels), policy)
+            labelled("network policy", &spec.name, &spec.labels, policy)
         }
         Op::RemoveNetworkPolicy { name } => policy.own("network policy", name).map(drop),
         Op::UpdateNode { id, spec, .. } => {
@@ -214,11 +216,7 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
 }
 
 /// Checks the namespace of an object that refers to nothing but its stack.
-fn labelled(
-    kind: &str,
-    (name, labels): (&str, &Labels),
-    policy: &Policy<'_>,
-) -> Result<(), Denied> {
+fn labelled(kind: &str, name: &str, labels: &Labels, policy: &Policy<'_>) -> Result<(), Denied> {
     let references = policy.own(kind, name)?;
     references.map_or(Ok(()), |it| it.labels(labels))
 }
@@ -228,10 +226,10 @@ fn own_file(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
     let state = policy.state;
     let (kind, stored) = match op {
         Op::CreateConfig { spec, .. } => {
-            return labelled("config", (&spec.name, &spec.labels), policy);
+            return labelled("config", &spec.name, &spec.labels, policy);
         }
         Op::CreateSecret { spec, .. } => {
-            return labelled("secret", (&spec.name, &spec.labels), policy);
+            return labelled("secret", &spec.name, &spec.labels, policy);
         }
         Op::UpdateConfig { .. } | Op::RenewConfig { .. } | Op::RemoveConfig { .. } => {
             ("config", state.affected_config(op))
@@ -244,29 +242,31 @@ fn own_file(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         _ => &Labels::new(),
     };
     // `apply` rejects a change of the name.
-    stored.map_or(Ok(()), |name| labelled(kind, (name, labels), policy))
+    stored.map_or(Ok(()), |name| labelled(kind, name, labels, policy))
 }
 
 fn network(spec: &NetworkSpec, policy: &Policy<'_>) -> Result<(), Denied> {
-    labelled("network", (&spec.name, &spec.labels), policy)?;
+    labelled("network", &spec.name, &spec.labels, policy)?;
     ingress(spec, policy)
 }
 
 fn ingress(spec: &NetworkSpec, policy: &Policy<'_>) -> Result<(), Denied> {
-    match spec.ingress {
-        true => policy.cluster_wide("changing the ingress network"),
-        false => Ok(()),
+    if spec.ingress {
+        policy.cluster_wide("changing the ingress network")
+    } else {
+        Ok(())
     }
 }
 
 fn selector_service(spec: &SelectorServiceSpec, policy: &Policy<'_>) -> Result<(), Denied> {
     let references = policy.own("selector service", &spec.name)?;
     references.map_or(Ok(()), |it| it.selector_service(spec))?;
-    match spec.api_server {
-        true => Err(Denied::unless_admin(
+    if spec.api_server {
+        Err(Denied::unless_admin(
             "all pods reach the Kubernetes API through it",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

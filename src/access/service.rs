@@ -274,7 +274,7 @@ mod tests {
 
     use super::*;
 
-    fn judge(spec: Value) -> Result<(), Denied> {
+    fn evaluate(spec: Value) -> Result<(), Denied> {
         let spec: ServiceSpec = serde_json::from_value(spec).unwrap();
         service(&spec, &["/mnt/shared".to_owned()])
     }
@@ -291,7 +291,7 @@ mod tests {
                 "HostConfig": {"ShmSize": 5, "CpuShares": 3, "IpcMode": "private"},
                 "InitContainers": [{"Name": "a", "Image": "b"}]}}),
         ] {
-            assert_eq!(judge(ordinary.clone()), Ok(()), "{ordinary}");
+            assert_eq!(evaluate(ordinary.clone()), Ok(()), "{ordinary}");
         }
     }
 
@@ -368,7 +368,7 @@ mod tests {
             ),
             (json!({"Swarmr": {"Later": true}}), "Swarmr"),
         ] {
-            let denied = judge(dangerous.clone()).unwrap_err();
+            let denied = evaluate(dangerous.clone()).unwrap_err();
             assert!(denied.why.contains(named), "{dangerous}: {denied}");
         }
     }

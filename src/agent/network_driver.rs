@@ -156,24 +156,27 @@ impl NetworkDriver for FakeNetworkDriver {
     }
 
     async fn reconcile(&self) -> Result<Vec<NetworkProblem>, NetworkError> {
-        match self.state().fails {
-            true => Err(NetworkError("simulated failure".to_owned())),
-            false => Ok(Vec::new()),
+        if self.state().fails {
+            Err(NetworkError("simulated failure".to_owned()))
+        } else {
+            Ok(Vec::new())
         }
     }
 
     /// Kills nothing, because there are no processes. The task workers stop the containers.
     async fn fence(&self, _: DesiredFence) -> Result<(), NetworkError> {
-        match self.state().fails {
-            true => Err(NetworkError("simulated failure".to_owned())),
-            false => Ok(()),
+        if self.state().fails {
+            Err(NetworkError("simulated failure".to_owned()))
+        } else {
+            Ok(())
         }
     }
 
     async fn compare(&self) -> Result<Comparison, NetworkError> {
-        match self.state().fails {
-            true => Err(NetworkError("simulated failure".to_owned())),
-            false => Ok(Comparison::default()),
+        if self.state().fails {
+            Err(NetworkError("simulated failure".to_owned()))
+        } else {
+            Ok(Comparison::default())
         }
     }
 

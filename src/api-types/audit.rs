@@ -115,7 +115,8 @@ pub fn operation(trail: &AuditLog, id: OperationId, now: Timestamp) -> Operation
     if let Some(entry) = trail.find(id) {
         return decided(AuditRecord::from(&entry.record));
     }
-    let (made_at, forgotten) = (id.made_at(), trail.forgotten());
+    let made_at = id.made_at();
+    let forgotten = trail.forgotten();
     let is_young = made_at.is_some_and(|at| now < at + MAX_IN_FLIGHT && at < now + CLOCKS_DIFFER);
     let is_known = |forgotten: Timestamp| {
         made_at.is_some_and(|at| at > forgotten + CLOCKS_DIFFER && at <= now)
@@ -158,7 +159,8 @@ fn decided(record: AuditRecord) -> Operation {
         action, name, at, ..
     } = &record;
     let what = format!("{action} {name}");
-    let (what, at) = (what.trim_end(), at.whole_seconds());
+    let what = what.trim_end();
+    let at = at.whole_seconds();
     let (outcome, message) = match &record.refused {
         Some(why) => (
             Outcome::Refused,
@@ -207,21 +209,22 @@ mod tests {
     #[test]
     fn write_outcome_is_reported_only_when_known() {
         let all = i64::try_from(AuditLog::LENGTH).unwrap();
-        let (short, long) = (trail(3), trail(all + 10));
+        let short = trail(3);
+        let long = trail(all + 10);
         let now = Timestamp((all + 100) * SECOND);
         let sent = |second: i64| OperationId::fresh(Timestamp(second * SECOND), 7);
         let key = OperationId::of_key("key");
-        let told = |trail: &AuditLog, id| operation(trail, id, now).outcome;
-        assert_eq!(told(&short, OperationId::from_bits(3)), Outcome::Refused);
-        assert_eq!(told(&short, key), Outcome::NeverTaken);
-        assert_eq!(told(&short, sent(1)), Outcome::NeverTaken);
-        assert_eq!(told(&short, sent(all + 90)), Outcome::Pending);
+        let outcome = |trail: &AuditLog, id| operation(trail, id, now).outcome;
+        assert_eq!(outcome(&short, OperationId::from_bits(3)), Outcome::Refused);
+        assert_eq!(outcome(&short, key), Outcome::NeverTaken);
+        assert_eq!(outcome(&short, sent(1)), Outcome::NeverTaken);
+        assert_eq!(outcome(&short, sent(all + 90)), Outcome::Pending);
         // The records of the first ten seconds have been evicted.
-        assert_eq!(told(&long, OperationId::from_bits(3)), Outcome::Unknown);
-        assert_eq!(told(&long, key), Outcome::Unknown);
-        assert_eq!(told(&long, sent(5)), Outcome::Unknown);
-        assert_eq!(told(&long, sent(60)), Outcome::Unknown, "clocks differ");
-        assert_eq!(told(&long, sent(80)), Outcome::NeverTaken);
-        assert_eq!(told(&long, sent(all + 100_000)), Outcome::Unknown);
+        assert_eq!(outcome(&long, OperationId::from_bits(3)), Outcome::Unknown);
+        assert_eq!(outcome(&long, key), Outcome::Unknown);
+        assert_eq!(outcome(&long, sent(5)), Outcome::Unknown);
+        assert_eq!(outcome(&long, sent(60)), Outcome::Unknown, "clocks differ");
+        assert_eq!(outcome(&long, sent(80)), Outcome::NeverTaken);
+        assert_eq!(outcome(&long, sent(all + 100_000)), Outcome::Unknown);
     }
 }

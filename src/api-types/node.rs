@@ -283,8 +283,8 @@ pub fn conditions(node: &swarmr_state::Node) -> impl Iterator<Item = Impairment>
 
 /// Joins the managers' reason for the node's state with the host problems that the node reports.
 fn message(node: &swarmr_state::Node) -> String {
-    let said = Some(node.reason().to_owned()).filter(|it| !it.is_empty());
-    let all: Vec<String> = said.into_iter().chain(remarks(node)).collect();
+    let text = Some(node.reason().to_owned()).filter(|it| !it.is_empty());
+    let all: Vec<String> = text.into_iter().chain(remarks(node)).collect();
     all.join("; ")
 }
 

@@ -56,7 +56,7 @@ pub fn one(service: &swarmr_state::Service, number: u64) -> Option<Revision> {
 
 fn render(service: &swarmr_state::Service, place: usize) -> Option<Revision> {
     let revision = service.revisions.get(place)?;
-    let former = place
+    let previous = place
         .checked_sub(1)
         .and_then(|at| service.revisions.get(at));
     Some(Revision {
@@ -65,7 +65,9 @@ fn render(service: &swarmr_state::Service, place: usize) -> Option<Revision> {
         cause: revision.cause.to_string(),
         current: revision.number == service.revision(),
         healthy: revision.was_healthy,
-        changes: former.map_or_else(Vec::new, |former| differences(&former.spec, &revision.spec)),
+        changes: previous.map_or_else(Vec::new, |previous| {
+            differences(&previous.spec, &revision.spec)
+        }),
         spec: None,
     })
 }

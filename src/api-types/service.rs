@@ -285,7 +285,8 @@ pub fn arrived(service: &swarmr_state::Service, rollout: &Rollout, state: &State
 /// Counts a job's running tasks over all runs, and the completed tasks of the latest run. A global
 /// job's desired count is its number of tasks, completed or not.
 fn job_counts(service: &swarmr_state::Service, job: &Job, state: &State) -> ServiceStatus {
-    let (mut done, mut wanted) = (BTreeSet::new(), BTreeSet::new());
+    let mut done = BTreeSet::new();
+    let mut wanted = BTreeSet::new();
     let mut counts = ServiceStatus::default();
     for task in state.tasks_of(service.id) {
         counts.running_tasks += u64::from(state.is_serving(task));

@@ -34,12 +34,12 @@ impl Roots {
                 ..Self::default()
             };
         }
-        let former = cluster.former.as_ref();
+        let previous = cluster.former.as_ref();
         // After an emergency rotation the old root certificate is not kept. Some nodes may still
         // trust it, so show an empty trust root for them.
         let lost = (cluster.lost_before > 0).then(|| trusting("", &present));
         Self {
-            older: former
+            older: previous
                 .map(|it| (it.until, trusting(&it.root_pem, &present)))
                 .or(lost.map(|it| (cluster.certificates_since, it))),
             wanted: present,

@@ -227,7 +227,8 @@ struct Users<'a> {
 }
 
 fn render_with(name: &str, users: Users<'_>, state: &State) -> Volume {
-    let (record, binding) = (state.volume(name), state.volume_binding(name));
+    let record = state.volume(name);
+    let binding = state.volume_binding(name);
     let mut nodes: Vec<NodeId> = state.volume_copies(name).collect();
     nodes.extend(binding.map(|it| it.node).filter(|it| !nodes.contains(it)));
     let mut copies: Vec<VolumeCopy> = nodes

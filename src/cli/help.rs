@@ -107,10 +107,12 @@ pub(crate) fn suggest_add_flag(mut error: clap::Error, arguments: &[OsString]) -
     let mut root = Cli::command();
     // The usage of a subcommand includes its parents' names only after this.
     root.build();
-    let (mut parent, mut command) = (&root, &root);
+    let mut parent = &root;
+    let mut command = &root;
     for argument in arguments.iter().skip(1) {
         if let Some(subcommand) = command.find_subcommand(argument) {
-            (parent, command) = (command, subcommand);
+            parent = command;
+            command = subcommand;
         }
     }
     let Some(flag) = add_flag(parent, command, unknown) else {
@@ -328,7 +330,8 @@ mod tests {
         let mut commands = vec![command()];
         while let Some(command) = commands.pop() {
             for argument in command.get_arguments() {
-                let (name, id) = (command.get_name(), argument.get_id());
+                let name = command.get_name();
+                let id = argument.get_id();
                 assert!(argument.get_help().is_some(), "{name}: {id}");
             }
             commands.extend(command.get_subcommands().cloned());

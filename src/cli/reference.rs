@@ -85,7 +85,8 @@ fn write_command(
         let list: String = options.iter().copied().map(item).collect();
         let first = listed.entry(list.clone()).or_insert_with(|| path.clone());
         if *first != path && options.len() >= MIN_LINKED_OPTIONS {
-            let (heading, anchor) = (heading.unwrap_or("Options"), first.replace(' ', "-"));
+            let heading = heading.unwrap_or("Options");
+            let anchor = first.replace(' ', "-");
             writeln!(text, "\n**{heading}:** as for [`{first}`](#{anchor}).")?;
         } else if let Some(heading) = heading {
             write!(text, "\n**{heading}**\n\n{list}")?;

@@ -115,14 +115,14 @@ mod tests {
     #[test]
     fn rejection_keeps_its_message() {
         let status = StatusCode::NOT_FOUND;
-        let told = |body: &[u8]| refusal(status, body).to_string();
+        let message = |body: &[u8]| refusal(status, body).to_string();
         assert_eq!(
-            told(br#"{"message":"service x not found"}"#),
+            message(br#"{"message":"service x not found"}"#),
             "service x not found"
         );
-        assert_eq!(told(b"plain\n"), "plain");
+        assert_eq!(message(b"plain\n"), "plain");
         assert_eq!(
-            told(b""),
+            message(b""),
             "the daemon returned 404 Not Found without an error message"
         );
         let coded = refusal(status, br#"{"message":"m","code":"no-quorum"}"#);

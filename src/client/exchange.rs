@@ -173,7 +173,8 @@ impl Client {
         response: Response<Incoming>,
     ) -> Result<Bytes, ClientError> {
         let status = response.status();
-        let (mut incoming, mut body) = (response.into_body(), Vec::new());
+        let mut incoming = response.into_body();
+        let mut body = Vec::new();
         loop {
             let next = async {
                 let frame = incoming.frame().await.transpose();

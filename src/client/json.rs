@@ -45,7 +45,8 @@ mod tests {
     use super::*;
 
     fn nested(levels: usize) -> String {
-        let (open, close) = (r#"[{"a":"#.repeat(levels / 2), "}]".repeat(levels / 2));
+        let open = r#"[{"a":"#.repeat(levels / 2);
+        let close = "}]".repeat(levels / 2);
         format!("{open}1{close}")
     }
 

@@ -148,7 +148,8 @@ fn quoted<'a>(
     first: Line<'a>,
     lines: &mut impl Iterator<Item = Line<'a>>,
 ) -> Option<(String, Line<'a>)> {
-    let (mut number, mut line) = (first.0, &first.1[quote.len_utf8()..]);
+    let mut number = first.0;
+    let mut line = &first.1[quote.len_utf8()..];
     let mut inside = String::new();
     loop {
         let mut is_escaped = false;

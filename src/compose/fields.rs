@@ -201,7 +201,8 @@ impl<'a> Fields<'a> {
     /// The items of a list of maps.
     pub(crate) fn maps(&mut self, key: &'static str) -> Vec<Self> {
         let at = path(&self.at, key);
-        let (items, findings) = (self.list(key), self.findings);
+        let items = self.list(key);
+        let findings = self.findings;
         let number = |(number, item)| Self::new(item, format!("{at}[{number}]"), findings);
         items.into_iter().enumerate().map(number).collect()
     }
@@ -326,7 +327,8 @@ impl<'a> Fields<'a> {
                 .iter()
                 .min_by_key(|known| distance(known, &entry.key));
             let near = near.filter(|near| distance(near, &entry.key) <= 2);
-            let (place, at) = (&entry.place, path(&self.at, &entry.key));
+            let place = &entry.place;
+            let at = path(&self.at, &entry.key);
             match near {
                 Some(near) => {
                     let message = format!("unknown key; did you mean {near}?");

@@ -119,11 +119,11 @@ mod tests {
         let keys: Vec<&str> = "l k j i h g f e d c b a".split(' ').collect();
         let findings = Findings::default();
         findings.unknown_key(&place, "z", keys);
-        let told = findings.into_sorted().remove(0);
+        let finding = findings.into_sorted().remove(0);
         assert_eq!(
-            told.to_string(),
+            finding.to_string(),
             "f:1: z: unknown key: expected one of a, b, c, d, e, f, g, h, i, j and 2 more"
         );
-        assert_eq!(told.known.len(), 12);
+        assert_eq!(finding.known.len(), 12);
     }
 }

@@ -93,7 +93,8 @@ pub fn stack_name(text: &str) -> Result<String, String> {
 }
 
 fn finish<T>(files: &Files, make: impl FnOnce(&FileSet<'_>, &Findings) -> T) -> Outcome<T> {
-    let (file_set, findings) = (FileSet::new(files), Findings::default());
+    let file_set = FileSet::new(files);
+    let findings = Findings::default();
     let made = make(&file_set, &findings);
     let wanted = file_set.into_wanted();
     if !wanted.is_empty() {

@@ -32,7 +32,9 @@ pub(crate) fn merge(layers: Vec<Node>, position: &str) -> Option<Node> {
         layers.pop()?
     } else {
         let place = layers.first()?.place.clone();
-        let (mut entries, mut items, mut is_map) = (Vec::new(), Vec::new(), false);
+        let mut entries = Vec::new();
+        let mut items = Vec::new();
+        let mut is_map = false;
         for layer in layers {
             is_map = layer.as_map().is_some();
             match layer.value {
@@ -90,7 +92,8 @@ pub(crate) fn remove_duplicates(list: &mut Node, key: &str, at: &str, findings: 
 /// or all lists.
 fn effective(layers: Vec<Node>, position: &str) -> Vec<Node> {
     let mut parts = position.rsplit('.');
-    let (key, parent) = (parts.next().unwrap_or_default(), parts.next());
+    let key = parts.next().unwrap_or_default();
+    let parent = parts.next();
     let is_replaced = REPLACED.contains(&key);
     let null_counts = is_replaced || parent.is_some_and(|it| PAIRS.contains(&it));
     let mut kept: Vec<Node> = Vec::new();
@@ -149,9 +152,12 @@ fn merge_items(items: Vec<Node>, position: &str) -> Vec<Node> {
     let key = position.rsplit('.').next().unwrap_or_default();
     let are_routes = position == "services.*.x-swarmr.routes"
         || (key == "routes" && position.starts_with("x-swarmr."));
-    let groups = grouped(items, |item| match are_routes {
-        true => route_address(item).unwrap_or_else(|| yaml::write(item)),
-        false => identity(item, key),
+    let groups = grouped(items, |item| {
+        if are_routes {
+            route_address(item).unwrap_or_else(|| yaml::write(item))
+        } else {
+            identity(item, key)
+        }
     });
     let merged = groups.into_iter().filter_map(|mut same| match position {
         "networks.*.ipam.config" => merge(same, &path(position, "*")),

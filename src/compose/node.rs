@@ -77,7 +77,8 @@ impl Node {
 
     /// Creates a number or a boolean.
     pub fn plain(place: &Place, text: impl Into<String>) -> Self {
-        let (text, quoted) = (text.into(), false);
+        let text = text.into();
+        let quoted = false;
         Self::new(place, Value::Text { text, quoted })
     }
 

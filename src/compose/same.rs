@@ -25,8 +25,10 @@ pub fn filled(spec: &ServiceSpec) -> ServiceSpec {
         replicated.replicas.get_or_insert(1);
     }
     if let Mode::ReplicatedJob(job) = &mut spec.mode {
-        let (most, total) = (job.max_concurrent(), job.total_completions());
-        (job.max_concurrent, job.total_completions) = (Some(most), Some(total));
+        let most = job.max_concurrent();
+        let total = job.total_completions();
+        job.max_concurrent = Some(most);
+        job.total_completions = Some(total);
     }
     let endpoint = spec.endpoint_spec.get_or_insert_default();
     endpoint.mode.get_or_insert_default();

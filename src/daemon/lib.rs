@@ -126,7 +126,8 @@ async fn serve(
     let (from_tasks, _remounting) = match &options.engine {
         Some(socket) => {
             let absolute = |path| std::path::absolute(path).context("cannot resolve a socket path");
-            let (own, socket) = (absolute(&options.socket)?, absolute(socket)?);
+            let own = absolute(&options.socket)?;
+            let socket = absolute(socket)?;
             let (sockets, from_tasks) = TaskSockets::start(&own, &socket, options.alongside_swarm);
             let sockets = Arc::new(sockets);
             engine.set_task_sockets(sockets.clone());

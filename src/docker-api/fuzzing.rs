@@ -56,8 +56,10 @@ pub fn body(bytes: &[u8]) -> Option<()> {
     assert!(service.is_none() || admit::service_warnings(bytes).is_ok());
     let cluster = admit::cluster(value).ok();
     let network = lenient::read::<NetworkCreate>(bytes).and_then(admit::network);
-    let (network, node) = (network.ok(), admit::node(bytes).ok());
-    let (config, secret) = (admit::config(bytes).ok(), admit::secret(bytes).ok());
+    let network = network.ok();
+    let node = admit::node(bytes).ok();
+    let config = admit::config(bytes).ok();
+    let secret = admit::secret(bytes).ok();
     let user = admit::user(bytes).is_ok() | admit::user_update(bytes).is_ok();
     service.iter().for_each(again_in_json);
     cluster.iter().for_each(again_in_json);

@@ -117,9 +117,10 @@ pub async fn ask_helper(helper: &str, server: &str) -> io::Result<Option<AuthCon
     if !output.status.success() {
         // Helpers write their error to standard output.
         let why = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        return match why.starts_with(NOT_FOUND) {
-            true => Ok(None),
-            false => Err(io::Error::other(why)),
+        return if why.starts_with(NOT_FOUND) {
+            Ok(None)
+        } else {
+            Err(io::Error::other(why))
         };
     }
     // The error must not include the unparsed output, which may contain a secret.

@@ -53,10 +53,11 @@ pub async fn unless_stalled<T>(work: impl Future<Output = io::Result<T>>) -> io:
 }
 
 fn checked(length: usize) -> io::Result<usize> {
-    match length <= MESSAGE_BYTES_MAX {
-        true => Ok(length),
-        false => Err(io::Error::other(format!(
+    if length <= MESSAGE_BYTES_MAX {
+        Ok(length)
+    } else {
+        Err(io::Error::other(format!(
             "a message has {length} bytes; the limit is {MESSAGE_BYTES_MAX}"
-        ))),
+        )))
     }
 }

@@ -75,9 +75,10 @@ impl Target {
     pub async fn post(&self, mut headers: HeaderMap, body: Vec<u8>) -> Result<(), PostError> {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let status = self.post_any(headers, body).await?.status;
-        match status.is_success() {
-            true => Ok(()),
-            false => Err(PostError::Refused(status)),
+        if status.is_success() {
+            Ok(())
+        } else {
+            Err(PostError::Refused(status))
         }
     }
 
@@ -120,9 +121,10 @@ impl Roots {
             let added = roots.add(certificate);
             added.map_err(|_| "it contains a malformed certificate")?;
         }
-        match roots.is_empty() {
-            true => Err("it contains no certificate".to_owned()),
-            false => Ok(Self(Arc::new(roots))),
+        if roots.is_empty() {
+            Err("it contains no certificate".to_owned())
+        } else {
+            Ok(Self(Arc::new(roots)))
         }
     }
 
@@ -273,7 +275,8 @@ mod tests {
     async fn serve(body: &str, response: &str) -> (SocketAddr, JoinHandle<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (end, response) = (format!("\r\n\r\n{body}"), response.to_owned());
+        let end = format!("\r\n\r\n{body}");
+        let response = response.to_owned();
         let server = async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut request = Vec::new();
@@ -330,7 +333,8 @@ mod tests {
     async fn a_loopback_host_bypasses_the_proxy() {
         let (proxy, unused) = serve("", "HTTP/1.1 502 Bad Gateway\r\n\r\n").await;
         let (address, _server) = serve("", NO_CONTENT).await;
-        let (url, proxy) = (format!("http://{address}/"), format!("http://{proxy}"));
+        let url = format!("http://{address}/");
+        let proxy = format!("http://{proxy}");
         assert_eq!(head_with_proxy(&url, &proxy).await, 204);
         unused.abort();
     }
@@ -393,7 +397,8 @@ mod tests {
             .output();
         let server = async {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let (mut requests, mut first) = (Vec::new(), [0]);
+            let mut requests = Vec::new();
+            let mut first = [0];
             stream.peek(&mut first).await.unwrap();
             if first == *b"C" {
                 requests.push(respond(&mut stream, "HTTP/1.1 200 OK\r\n\r\n").await);

@@ -84,7 +84,8 @@ mod tests {
 
     #[tokio::test]
     async fn output_is_delivered_after_the_server_has_stopped_reading() {
-        let ((mut client, near), (far, mut server)) = (duplex(16), duplex(1024));
+        let (mut client, near) = duplex(16);
+        let (far, mut server) = duplex(1024);
         server.write_all(&[7; 1000]).await.unwrap();
         drop(server);
         client.write_all(b"unread").await.unwrap();

@@ -74,8 +74,10 @@ mod tests {
 
     #[test]
     fn a_node_is_throttled_after_its_burst_and_others_are_not() {
-        let (cost, burst) = (Duration::from_millis(5), Duration::from_secs(5));
-        let (limits, now) = (NodeRateLimits::new(burst), Instant::now());
+        let cost = Duration::from_millis(5);
+        let burst = Duration::from_secs(5);
+        let limits = NodeRateLimits::new(burst);
+        let now = Instant::now();
         let waits = |node: u128, now, count: usize| -> Vec<Duration> {
             let charge = |_| limits.charge(NodeId::from_bits(node), cost, now);
             (0..count).map(charge).collect()

@@ -74,7 +74,8 @@ pub(crate) fn is_deleting(object: &Value) -> bool {
 }
 
 pub(crate) fn key_of(resource: &Resource, object: &Value) -> DocumentKey {
-    let (namespace, name) = (meta(object, "namespace"), meta(object, "name"));
+    let namespace = meta(object, "namespace");
+    let name = meta(object, "name");
     DocumentKey::new(resource.key(), namespace, name)
 }
 

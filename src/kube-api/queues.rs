@@ -44,13 +44,15 @@ impl WriteQueues {
         let queue = {
             let mut all = self.lock();
             let (queue, writers) = all.entry(key.clone()).or_insert_with(|| {
-                let (writes, since) = (0, Instant::now());
+                let writes = 0;
+                let since = Instant::now();
                 (Arc::new(Streak { writes, since }.into()), 0)
             });
             *writers += 1;
             queue.clone()
         };
-        let (queues, held) = (self.clone(), None);
+        let queues = self.clone();
+        let held = None;
         let mut turn = Turn { queues, key, held };
         let held = timeout_at(deadline, queue.lock_owned()).await.ok()?;
         let streak = turn.held.insert(held);
@@ -58,7 +60,8 @@ impl WriteQueues {
             if is_shared() {
                 sleep((streak.since.elapsed() / 2).min(PAUSE_MAX)).await;
             }
-            (streak.writes, streak.since) = (0, Instant::now());
+            streak.writes = 0;
+            streak.since = Instant::now();
         }
         streak.writes += 1;
         Some(turn)

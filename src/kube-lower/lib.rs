@@ -66,7 +66,8 @@ pub fn write(
         return Ok(lowering.lowered);
     }
     admit(&mut lowering, object, current)?;
-    let (object, mut lowering) = (&*object, lowering);
+    let object = &*object;
+    let mut lowering = lowering;
     lowering.object = Some(object);
     match resource.kind {
         Kind::Namespace => namespace::write(&mut lowering, object, current)?,

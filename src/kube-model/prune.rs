@@ -21,7 +21,8 @@ pub fn prune(resource: &Resource, object: &mut Value) -> Result<Vec<String>, Sta
         Some(custom) => custom::prune(&mut pruner, &custom.openapi, object, &Path::Root, true),
         None => pruner.check(resource.schema().0, object, &Path::Root, ""),
     };
-    let (kind, version) = (&resource.kind_name, &resource.version);
+    let kind = &resource.kind_name;
+    let version = &resource.version;
     result.map(|()| pruner.unknown).map_err(|why| {
         Status::bad_request(format!(
             "{kind} in version {version:?} cannot be handled as a {kind}: {why}"
@@ -125,9 +126,11 @@ impl Pruner {
         entries: &mut Object,
         path: &Path<'_>,
     ) -> Result<(), String> {
-        let (owner, mut result) = (definition.short_name(), Ok(()));
+        let owner = definition.short_name();
+        let mut result = Ok(());
         entries.retain(|name, value| {
-            let (path, field) = (Path::Field(path, name), definition.field(name));
+            let path = Path::Field(path, name);
+            let field = definition.field(name);
             match field {
                 Some(_) if result.is_err() => {}
                 Some(field) => result = self.check(&field.node, value, &path, owner),

@@ -157,7 +157,8 @@ impl fmt::Display for Quantity {
         let reduce = |mut number: i128, base: i128, steps: usize| {
             let mut power = 0;
             while number % base == 0 && power + 1 < steps {
-                (number, power) = (number / base, power + 1);
+                number /= base;
+                power += 1;
             }
             (number, power)
         };

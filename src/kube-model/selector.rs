@@ -17,10 +17,8 @@ pub fn from_json(value: &Value) -> Result<LabelSelector, String> {
         selector.match_labels.insert(key.clone(), value);
     }
     for expression in items(&value["matchExpressions"]) {
-        let (name, values) = (
-            text(&expression["operator"]),
-            strings(&expression["values"]),
-        );
+        let name = text(&expression["operator"]);
+        let values = strings(&expression["values"]);
         let operator = match name {
             "In" => Operator::In,
             "NotIn" => Operator::NotIn,
@@ -52,7 +50,8 @@ pub fn to_text(selector: &LabelSelector) -> String {
     let labels = selector.match_labels.iter();
     let mut terms = Vec::from_iter(labels.map(|(key, value)| (key, format!("{key}={value}"))));
     for requirement in &selector.match_expressions {
-        let (key, mut values) = (&requirement.key, requirement.values.clone());
+        let key = &requirement.key;
+        let mut values = requirement.values.clone();
         values.sort();
         let term = match requirement.operator {
             Operator::In => format!("{key} in ({})", values.join(",")),
@@ -85,7 +84,8 @@ struct Bound {
 impl Bound {
     fn parse(term: &str) -> Option<Self> {
         let (key, limit) = term.split_once(['<', '>'])?;
-        let (key, limit) = (key.trim(), limit.trim());
+        let key = key.trim();
+        let limit = limit.trim();
         let is_valid =
             names::qualified_name(key).is_empty() && names::label_value(limit).is_empty();
         Some(Self {
@@ -188,7 +188,8 @@ fn split_terms(fields: &str) -> impl Iterator<Item = &str> {
 }
 
 fn unescape(value: &str) -> Option<String> {
-    let (mut chars, mut plain) = (value.chars(), String::new());
+    let mut chars = value.chars();
+    let mut plain = String::new();
     while let Some(char) = chars.next() {
         plain.push(match char {
             '\\' => chars.next().filter(|it| "\\,=".contains(*it))?,

@@ -53,14 +53,16 @@ impl Status {
     }
 
     pub fn conflict(resource: &Resource, name: &str, why: impl Into<String>) -> Self {
-        let (plural, why) = (plural(resource), why.into());
+        let plural = plural(resource);
+        let why = why.into();
         let message = format!("Operation cannot be fulfilled on {plural} {name:?}: {why}");
         Self::new(409, "Conflict", message).about(resource, &resource.plural, name)
     }
 
     /// `name` is empty for a collection.
     pub fn forbidden(resource: &Resource, name: &str, why: impl Into<String>) -> Self {
-        let (plural, why) = (plural(resource), why.into());
+        let plural = plural(resource);
+        let why = why.into();
         let message = match name {
             "" => format!("{plural} is forbidden: {why}"),
             _ => format!("{plural} {name:?} is forbidden: {why}"),

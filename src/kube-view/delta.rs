@@ -106,7 +106,8 @@ impl<'a> Delta<'a> {
 
     /// Returns the nodes whose name, addresses or liveness changed, which other objects show.
     pub(crate) fn nodes(&self) -> BTreeSet<NodeId> {
-        let (mut nodes, mut hostnames) = (BTreeSet::new(), BTreeSet::new());
+        let mut nodes = BTreeSet::new();
+        let mut hostnames = BTreeSet::new();
         for (old, new) in self.after.changed_nodes(self.before) {
             if old.map(|it| shown_facts(it)) != new.map(|it| shown_facts(it)) {
                 for node in old.into_iter().chain(new) {
@@ -136,7 +137,8 @@ impl<'a> Delta<'a> {
 }
 
 fn shown_facts(node: &Node) -> impl PartialEq {
-    let (hostname, status) = (&node.description.hostname, &node.status);
+    let hostname = &node.description.hostname;
+    let status = &node.status;
     let naming = (hostname, status.has_left(), node.meta.created_at);
     let down_since = node.is_down().then_some(status.since);
     let outage = node.description.condition.engine_outage.clone();

@@ -41,9 +41,10 @@ pub(crate) fn compact(mut object: Value, required: &[&str]) -> Value {
 
 /// Sets or, if it is empty, removes a field of an object.
 pub(crate) fn set(object: &mut Value, key: &str, value: Value) {
-    match is_zero(&value) {
-        true => remove(object, key),
-        false => object[key] = value,
+    if is_zero(&value) {
+        remove(object, key)
+    } else {
+        object[key] = value;
     }
 }
 

@@ -22,7 +22,8 @@ pub(crate) fn get(
     namespace: &str,
     name: &str,
 ) -> Option<Value> {
-    let (kind, key) = (resource.kind, (namespace, name));
+    let kind = resource.kind;
+    let key = (namespace, name);
     let document = state.document(&DocumentKey::new(resource.key(), namespace, name));
     let document = document.map(AsRef::as_ref);
     let stored = || document.map(json::stored);

@@ -80,9 +80,10 @@ pub fn write_items(
     filter: &Filter,
     out: &mut Vec<u8>,
 ) {
-    match resource.kind == Kind::Pod && !filter.has_fields() {
-        true => pod::write_items(state, namespace, filter, out),
-        false => json::write(out, &list(state, resource, namespace, filter)),
+    if resource.kind == Kind::Pod && !filter.has_fields() {
+        pod::write_items(state, namespace, filter, out)
+    } else {
+        json::write(out, &list(state, resource, namespace, filter))
     }
 }
 
@@ -128,7 +129,8 @@ pub fn pod_task(state: &State, namespace: &str, name: &str) -> Option<Arc<Task>>
 /// Removes the fields that a view added to a document, and that lowering would take for a request.
 pub fn remove_computed(state: &State, resource: &Resource, object: &mut Value) {
     let metadata = &object["metadata"];
-    let (namespace, name) = (text(&metadata["namespace"]), text(&metadata["name"]));
+    let namespace = text(&metadata["namespace"]);
+    let name = text(&metadata["name"]);
     let stored = || json::document(state, resource.kind, namespace, name).map(|it| it.json());
     match resource.kind {
         Kind::Deployment => json::remove_annotation(object, workload::REVISION_ANNOTATION),

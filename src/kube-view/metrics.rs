@@ -30,7 +30,8 @@ fn nano_cpus(cores: f64) -> i64 {
 
 /// Returns `None` unless both values are known.
 fn usage(cores: Option<f64>, memory_bytes: Option<u64>) -> Option<Value> {
-    let (cpu, kibibytes) = (nano_cpus(cores?), memory_bytes? / 1024);
+    let cpu = nano_cpus(cores?);
+    let kibibytes = memory_bytes? / 1024;
     Some(json!({"cpu": format!("{cpu}n"), "memory": format!("{kibibytes}Ki")}))
 }
 
@@ -73,7 +74,8 @@ pub fn pods(state: &State, loads: &Loads, namespace: Option<&str>, now: Timestam
                     .filter_map(|it| container(&it.name, usage(it.cores, it.memory_bytes))),
             ),
         };
-        let (key, labels) = ((pod.namespace, &*pod.name), json!(state.pod_labels(task)));
+        let key = (pod.namespace, &*pod.name);
+        let labels = json!(state.pod_labels(task));
         let mut object = sample(Kind::PodMetrics, key, labels, at, now);
         object["containers"] = Some(containers).filter(|it| !it.is_empty())?.into();
         Some(object)

@@ -71,15 +71,15 @@ pub(crate) fn issue_for(
     let chain = signer
         .certify(csr_pem, &subject, life, SystemTime::now())
         .map_err(|error| AuthorityError::Request(error.to_string()))?;
-    let former = &cluster.authority.root_pem;
+    let previous = &cluster.authority.root_pem;
     let (chain_pem, roots_pem) = match rotation {
-        None => (chain, former.clone()),
+        None => (chain, previous.clone()),
         // During a root rotation, peers that trust only the old root need the cross-signed new
         // root. The old root is included too, because a joining node looks for it in the chain to
         // match its token.
         Some(rotation) => (
-            format!("{chain}{}{former}", rotation.next.cross_signed_pem),
-            format!("{former}{}", authority.root_pem),
+            format!("{chain}{}{previous}", rotation.next.cross_signed_pem),
+            format!("{previous}{}", authority.root_pem),
         ),
     };
     Ok(Issued {

@@ -89,9 +89,10 @@ impl ClusterClock {
         };
         // A thread that is suspended between the two readings would see a jump.
         let first = read();
-        match uptime().0 - first.uptime.0 <= SIMULTANEOUS.0 {
-            true => first,
-            false => read(),
+        if uptime().0 - first.uptime.0 <= SIMULTANEOUS.0 {
+            first
+        } else {
+            read()
         }
     }
 }
@@ -104,7 +105,8 @@ fn parse(text: &str, boot_id: &str) -> Option<Timestamp> {
 
 /// Keeps the steady time in step with the leader's, and saves it, until the manager stops.
 pub(crate) async fn follow(store: Store, dir: PathBuf, stop: CancellationToken) {
-    let (mut statuses, mut saved) = (store.raft().watch(), None);
+    let mut statuses = store.raft().watch();
+    let mut saved = None;
     let leader_of = |status: &Status| status.leader.as_ref().map(|leader| leader.id);
     let following = async {
         loop {
@@ -124,12 +126,14 @@ pub(crate) async fn follow(store: Store, dir: PathBuf, stop: CancellationToken) 
 async fn synchronize(store: &Store, status: &Status) -> Duration {
     let leader = status.leader.as_ref().filter(|it| it.id != status.id);
     let Some((Ok(node), addr)) = leader.map(|it| (it.label.parse(), &it.addr)) else {
-        return match store.clock().is_set() {
-            true => SYNC_EVERY,
-            false => RETRY_AFTER,
+        return if store.clock().is_set() {
+            SYNC_EVERY
+        } else {
+            RETRY_AFTER
         };
     };
-    let (request, asked) = (ControlRequest::SteadyTime, uptime());
+    let request = ControlRequest::SteadyTime;
+    let asked = uptime();
     match ask(store.pool(), node, addr, &request, SYNC_DEADLINE).await {
         Ok(ControlResponse::SteadyTime(steady)) => {
             let halfway = Nanos(asked.0.midpoint(uptime().0));

@@ -56,7 +56,8 @@ pub(crate) async fn reject_if_clone(
     else {
         return false;
     };
-    let (peer, id) = (caller.connection.peer(), node.id);
+    let peer = caller.connection.peer();
+    let id = node.id;
     if is_impostor(&store.state(), peer) {
         tracing::error!(
             node = %id,

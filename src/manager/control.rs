@@ -35,11 +35,13 @@ pub(crate) async fn answer(
         ControlRequest::Leave { force } => leave(store, from, force).await,
         ControlRequest::ShutDown => shut_down(store, from).await,
         ControlRequest::ReserveAttachment(request) if request.network.len() <= NAME_BYTES_MAX => {
-            let (node, request) = (from, Box::new(request));
+            let node = from;
+            let request = Box::new(request);
             propose_for_node(store, Op::ReserveAttachment { node, request }).await
         }
         ControlRequest::ChangeAttachments(changes) if changes.is_within_limits() => {
-            let (node, changes) = (from, Box::new(changes));
+            let node = from;
+            let changes = Box::new(changes);
             propose_for_node(store, Op::ChangeAttachments { node, changes }).await
         }
         ControlRequest::ReserveAttachment(_) | ControlRequest::ChangeAttachments(_) => {
@@ -141,7 +143,8 @@ async fn is_member(store: &Store, from: NodeId, raft_id: u64) -> ControlResponse
     if store.raft().read_barrier().await.is_err() {
         return not_leader(store);
     }
-    let (status, from) = (store.status(), from.to_string());
+    let status = store.status();
+    let from = from.to_string();
     let mut all = status.members.iter().chain(&status.learners);
     ControlResponse::Member(all.any(|member| member.id == raft_id && member.label == from))
 }

@@ -55,8 +55,8 @@ impl History {
     }
 
     pub(crate) fn clear(&self) {
-        let former = std::mem::take(&mut *self.lock());
-        drop(former);
+        let previous = std::mem::take(&mut *self.lock());
+        drop(previous);
     }
 
     /// Returns the newest state whose index is at most `index`, followed by later ones. Returns
@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn the_number_and_size_of_entries_are_bounded() {
-        let (history, now) = (History::default(), Instant::now());
+        let history = History::default();
+        let now = Instant::now();
         for index in 1..=5_000 {
             push(&history, index, 1, now);
         }

@@ -77,7 +77,8 @@ pub(crate) async fn serve_join(
     fresh_id: fn() -> u128,
 ) {
     serve_calls(connection, 1, REQUEST_BYTES_MAX, move |peer, request| {
-        let (store, grants) = (store.clone(), grants.clone());
+        let store = store.clone();
+        let grants = grants.clone();
         async move {
             let reply = match codec::decode::<JoinRequest>(&request) {
                 Ok(request) => {
@@ -146,7 +147,8 @@ async fn grant(
 /// Serves a joining node that has its certificate and requests admission.
 pub(crate) async fn serve_admit(connection: Connection, store: Store, grants: Arc<Grants>) {
     serve_calls(connection, 1, REQUEST_BYTES_MAX, move |peer, request| {
-        let (store, grants) = (store.clone(), grants.clone());
+        let store = store.clone();
+        let grants = grants.clone();
         async move {
             let reply = match codec::decode::<AdmitRequest>(&request) {
                 Ok(request) => admit(&store, &grants, &peer, request).await,
@@ -237,12 +239,13 @@ async fn dial_back(
 
 /// Fails if admitting `node` would give the cluster more than `limit` nodes.
 fn check_node_limit(state: &State, node: NodeId, limit: usize) -> Result<(), String> {
-    match state.nodes().len() < limit || state.node(node).is_some() {
-        true => Ok(()),
-        false => Err(format!(
+    if state.nodes().len() < limit || state.node(node).is_some() {
+        Ok(())
+    } else {
+        Err(format!(
             "the cluster has reached the limit of {limit} nodes: remove nodes that are gone with \
              swarmr node rm"
-        )),
+        ))
     }
 }
 
@@ -261,14 +264,14 @@ mod tests {
     use super::*;
 
     fn endpoints<const COUNT: usize>(nodes: [NodeId; COUNT]) -> [Endpoint; COUNT] {
-        let (cluster, now) = (ClusterId::from_bits(7).to_string(), SystemTime::now());
+        let cluster = ClusterId::from_bits(7).to_string();
+        let now = SystemTime::now();
         let ca = Ca::create(&cluster, now).unwrap();
         nodes.map(|node| {
-            let (key, role) = (
-                NodeKey::generate().unwrap(),
-                swarmr_net::identity::Role::Worker,
-            );
-            let (csr, day) = (key.csr().unwrap(), Duration::from_secs(86_400));
+            let key = NodeKey::generate().unwrap();
+            let role = swarmr_net::identity::Role::Worker;
+            let csr = key.csr().unwrap();
+            let day = Duration::from_secs(86_400);
             let chain = ca.issue(&csr, &node.to_string(), role, &cluster, day, now);
             let identity = NodeIdentity::from_pem(&chain.unwrap(), key, ca.root_pem()).unwrap();
             let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));

@@ -142,7 +142,8 @@ impl Manager {
         let (missed, missing) = watch::channel(Missing::default());
         let here = config.node;
         let store = Store::new(here, raft.clone(), states, pool, clock.clone(), missing);
-        let (tracker, stop) = (TaskTracker::new(), CancellationToken::new());
+        let tracker = TaskTracker::new();
+        let stop = CancellationToken::new();
         tracker.spawn_critical(stop.clone().run_until_cancelled_owned(notifier));
         let expiry = history.clone().expire_when_idle();
         tracker.spawn_critical(stop.clone().run_until_cancelled_owned(expiry));
@@ -231,7 +232,8 @@ impl Manager {
 
     /// Returns once this manager leads an initialized cluster, or has stopped.
     pub async fn until_leading(&self) {
-        let (mut leading, mut states) = (self.leading.clone(), self.store.watch());
+        let mut leading = self.leading.clone();
+        let mut states = self.store.watch();
         drop(leading.wait_for(Option::is_some).await);
         drop(states.wait_for(|state| state.cluster().is_some()).await);
     }
@@ -266,7 +268,8 @@ impl Manager {
 
     /// Like [`Self::certify_itself`], with a certificate that is valid at least until `end`.
     pub fn certify_itself_until(&self, csr_pem: &str, end: SystemTime) -> Result<Issued, String> {
-        let (state, me) = (self.state(), self.config.node);
+        let state = self.state();
+        let me = self.config.node;
         match (state.cluster(), state.node(me)) {
             (Some(cluster), Some(node)) => {
                 let as_of = Some(state.index());
@@ -333,7 +336,8 @@ async fn follow_leadership(
 ) {
     let mut status = store.raft().watch();
     let mut current: Option<(u64, CancellationToken)> = None;
-    let (mut leader, mut former) = (None, None);
+    let mut leader = None;
+    let mut previous = None;
     loop {
         let (leads, term, now_led_by) = {
             let status = status.borrow_and_update();
@@ -344,7 +348,7 @@ async fn follow_leadership(
         let before = std::mem::replace(&mut leader, now_led_by);
         if let Some(gone) = before.filter(|it| *it != store.here() && leader != before) {
             membership.doubt(gossip::NodeId(gone.bits()));
-            former = Some(gone);
+            previous = Some(gone);
         }
         if current
             .as_ref()
@@ -361,7 +365,7 @@ async fn follow_leadership(
                 store.clone(),
                 term,
                 loads.clone(),
-                Liveness::new(membership.view(), former.take()),
+                Liveness::new(membership.view(), previous.take()),
                 &tracker,
                 over.clone(),
             );

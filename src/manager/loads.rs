@@ -299,7 +299,8 @@ mod tests {
 
     #[tokio::test]
     async fn routed_requests_are_summed_over_nodes_with_and_without_tasks() {
-        let (mut state, service) = (state(), ServiceId::from_bits(7));
+        let mut state = state();
+        let service = ServiceId::from_bits(7);
         let task = run_routed(&mut state, service);
         let route = RouteLoad {
             host: "a.test".to_owned(),

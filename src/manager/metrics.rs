@@ -60,7 +60,9 @@ impl Counters {
 impl Store {
     /// Returns the metrics of this manager and its log.
     pub fn figures(&self) -> ManagerMetrics {
-        let (status, log, counters) = (self.status(), self.raft().log_stats(), self.counters());
+        let status = self.status();
+        let log = self.raft().log_stats();
+        let counters = self.counters();
         ManagerMetrics {
             committed: status.committed.unwrap_or(0),
             snapshot: status.snapshot.unwrap_or(0),

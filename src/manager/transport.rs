@@ -55,7 +55,8 @@ impl Transport for QuicTransport {
             let why = "no other manager has confirmed this manager's address yet".to_owned();
             return ready(Err(TransportError::Unreachable(why))).boxed();
         }
-        let (pool, to) = (self.pool.clone(), to.clone());
+        let pool = self.pool.clone();
+        let to = to.clone();
         pool.set_address(&to.label, to.addr.as_str());
         // If the caller is cancelled, the call runs until its deadline.
         let called = self.runtime.spawn(async move {

@@ -161,7 +161,8 @@ mod tests {
 
     #[test]
     fn unresponsive_time_starts_at_the_first_report() {
-        let (now, node) = (Instant::now(), NodeId::from_bits(2));
+        let now = Instant::now();
+        let node = NodeId::from_bits(2);
         let at = |seconds: i64| Since {
             instant: now,
             time: Timestamp(seconds),

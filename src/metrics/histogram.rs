@@ -79,10 +79,10 @@ mod tests {
         for millis in [1, 2, 300, 60_000] {
             histogram.note(Duration::from_millis(millis));
         }
-        let told = histogram.read();
+        let snapshot = histogram.read();
         let within = |millis| {
             let bound = Duration::from_millis(millis);
-            let found = told.within.iter().find(|(it, _)| *it == bound);
+            let found = snapshot.within.iter().find(|(it, _)| *it == bound);
             found.map(|(_, count)| *count)
         };
         assert_eq!(
@@ -90,6 +90,9 @@ mod tests {
             (Some(1), Some(2), Some(3))
         );
         assert_eq!(within(10_000), Some(3), "one took longer than any");
-        assert_eq!((told.count, told.sum), (4, Duration::from_millis(60_303)));
+        assert_eq!(
+            (snapshot.count, snapshot.sum),
+            (4, Duration::from_millis(60_303))
+        );
     }
 }

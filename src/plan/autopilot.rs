@@ -132,7 +132,8 @@ impl<'a> Selector<'a> {
     fn unsettled(&self) -> Option<Decision> {
         let mut waits = None;
         for node in self.state.nodes() {
-            let (votes, name) = (self.is_voter(node), node.name_text());
+            let votes = self.is_voter(node);
+            let name = node.name_text();
             match (node.is_manager(), votes, node.member.is_some()) {
                 (true, true, true) | (false, false, false) => {}
                 (true, false, false) if self.has_failed_to_join(node) => {
@@ -236,11 +237,12 @@ impl<'a> Selector<'a> {
     /// Demotes a leaving manager, if the others keep a quorum without it.
     fn demote_leaving(&self, node: &Node) -> Decision {
         let previous = describe_leaving(node);
-        match self.has_quorum_without(node) {
-            true => Decision::demote(node, format!("demoting {previous}")),
-            false => Decision::wait(format!(
+        if self.has_quorum_without(node) {
+            Decision::demote(node, format!("demoting {previous}"))
+        } else {
+            Decision::wait(format!(
                 "too few other managers are reachable to demote {previous}"
-            )),
+            ))
         }
     }
 
@@ -308,8 +310,9 @@ impl<'a> Selector<'a> {
     fn describe_shortfall(&self, nodes: &Nodes<'_>) -> String {
         let count = nodes.healthy.len();
         if let Some(silent) = nodes.healthy.iter().find(|node| !is_reachable(node)) {
-            let (name, patience) = (silent.name_text(), self.patience);
-            return format!("{name} is unreachable and has {patience} to recover");
+            let name = silent.name_text();
+            let time_limit = self.patience;
+            return format!("{name} is unreachable and has {time_limit} to recover");
         }
         let mut workers = self.state.nodes().filter(|node| !node.is_manager());
         let older = workers.find(|node| is_reachable(node) && may_manage(node));
@@ -327,7 +330,8 @@ impl<'a> Selector<'a> {
     /// Returns the next time at which a timeout may change the decision.
     fn next_wake(&self) -> Option<Timestamp> {
         let moments = self.state.nodes().flat_map(|node| {
-            let (since, updated_at) = (node.status.since, node.meta.updated_at);
+            let since = node.status.since;
+            let updated_at = node.meta.updated_at;
             [
                 since + self.patience,
                 since + STABLE_FOR,
@@ -380,9 +384,10 @@ fn by_zone<'a>(nodes: &[&'a Node]) -> BTreeMap<&'a str, usize> {
 /// Describes a leaving manager and the reason for its demotion.
 fn describe_leaving(node: &Node) -> String {
     let name = node.name_text();
-    match may_manage(node) {
-        true => format!("{name}, which is unreachable"),
-        false => format!("{name}, which is excluded by its label"),
+    if may_manage(node) {
+        format!("{name}, which is unreachable")
+    } else {
+        format!("{name}, which is excluded by its label")
     }
 }
 

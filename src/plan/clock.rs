@@ -128,7 +128,8 @@ mod tests {
 
     #[test]
     fn a_jump_is_measured_and_does_not_move_steady_time() {
-        let (mut state, mut clock) = (cluster(ClusterVersion::THIRD), SteadyClock::default());
+        let mut state = cluster(ClusterVersion::THIRD);
+        let mut clock = SteadyClock::default();
         assert_eq!(clock.jump(&state, reading(1_000, 500)), None);
         let ahead = reading(3_602_300, 1_500);
         let hour = Nanos::from_secs(3_600);
@@ -144,7 +145,8 @@ mod tests {
 
     #[test]
     fn a_new_leader_with_another_clock_continues_the_steady_time() {
-        let (state, mut clock) = (cluster(ClusterVersion::THIRD), SteadyClock::default());
+        let state = cluster(ClusterVersion::THIRD);
+        let mut clock = SteadyClock::default();
         clock.set(at(10_000), Nanos::from_secs(70));
         let elected = reading(72_000, 72_000);
         assert_eq!(clock.jump(&state, elected), Some(Nanos::from_secs(60)));
@@ -164,14 +166,16 @@ mod tests {
 
     #[test]
     fn a_wall_clock_that_stands_still_does_not_stop_steady_time() {
-        let (state, mut clock) = (cluster(ClusterVersion::THIRD), SteadyClock::default());
+        let state = cluster(ClusterVersion::THIRD);
+        let mut clock = SteadyClock::default();
         let first = (0..20).find_map(|tick| clock.jump(&state, reading(0, tick * 100)));
         assert_eq!(first, Some(Nanos::from_secs(-1)));
     }
 
     #[test]
     fn below_level_3_only_a_lasting_jump_forward_is_followed() {
-        let (state, mut clock) = (cluster(ClusterVersion::SECOND), SteadyClock::default());
+        let state = cluster(ClusterVersion::SECOND);
+        let mut clock = SteadyClock::default();
         let mut now_at = |wall, uptime| {
             clock.jump(&state, reading(wall, uptime));
             clock.now(&state, reading(wall, uptime))

@@ -75,7 +75,9 @@ fn of_slots(reconciler: &ServiceReconciler<'_>) -> Option<Settled> {
     if reconciler.service.stopped || update::advances(reconciler) {
         return None;
     }
-    let (mut running, mut completed, mut failed) = (false, false, false);
+    let mut running = false;
+    let mut completed = false;
+    let mut failed = false;
     for slot in reconciler.slots() {
         if !expects_task(reconciler, slot) || restart::is_vacant(reconciler, slot) {
             continue;

@@ -187,7 +187,9 @@ impl WorkQueue {
         capacity: &mut CapacityTracker<'_>,
         changes: &mut Vec<Change>,
     ) {
-        let (mut contenders, mut begun, mut deferred) = (Vec::new(), BTreeSet::new(), 0);
+        let mut contenders = Vec::new();
+        let mut begun = BTreeSet::new();
+        let mut deferred = 0;
         let start = self.filled_by.take().map_or(Unbounded, Excluded);
         while let Some(service) = self.begin_next(due, start, state, capacity) {
             begun.insert(service);

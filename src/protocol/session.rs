@@ -91,7 +91,8 @@ pub fn shortened(mut report: TaskReport) -> TaskReport {
     if let Some(container) = &mut report.container
         && let Some(detail) = &mut container.detail
     {
-        let (mut ids, mut texts) = (vec![&mut container.id], vec![&mut detail.reason]);
+        let mut ids = vec![&mut container.id];
+        let mut texts = vec![&mut detail.reason];
         let mut codes = Vec::new();
         detail.containers.truncate(CONTAINERS_MAX);
         for member in &mut detail.containers {

@@ -12,7 +12,8 @@ use crate::table::{Affinity, Networks};
 /// A route's path and a request's path, separated by a space.
 pub fn path(bytes: &[u8]) -> Option<()> {
     let (prefix, raw) = str::from_utf8(bytes).ok()?.split_once(' ')?;
-    let (prefix, path) = (Prefix::parse(prefix)?, Path::parse(raw)?);
+    let prefix = Prefix::parse(prefix)?;
+    let path = Path::parse(raw)?;
     let may_be_under = path.may_be_under(&prefix);
     if path.is_under(&prefix) {
         assert!(may_be_under);

@@ -171,7 +171,8 @@ mod tests {
     #[tokio::test]
     async fn an_accepted_password_does_not_queue_behind_others() {
         let text = format!("ann:{}", bcrypt::hash("a:b", 4).unwrap());
-        let (passwords, verifier) = (Passwords::parse(&text).unwrap(), Verifier::default());
+        let passwords = Passwords::parse(&text).unwrap();
+        let verifier = Verifier::default();
         let verify = async |credentials: &str| {
             let header = format!("basic {}", STANDARD.encode(credentials));
             let header = header.parse().unwrap();

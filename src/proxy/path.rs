@@ -66,7 +66,8 @@ impl<'a> Path<'a> {
                 kept.push(("", Vec::new()));
             }
         }
-        let (mut resolved, mut key) = (String::new(), Vec::new());
+        let mut resolved = String::new();
+        let mut key = Vec::new();
         for (segment, decoded) in kept {
             resolved.push('/');
             resolved.push_str(segment);
@@ -232,7 +233,8 @@ mod tests {
     use super::*;
 
     fn forwarded(path: &str, prefix: &str, strip: bool) -> Option<String> {
-        let (parsed, prefix) = (Path::parse(path).unwrap(), Prefix::parse(prefix).unwrap());
+        let parsed = Path::parse(path).unwrap();
+        let prefix = Prefix::parse(prefix).unwrap();
         let rewritten = || parsed.for_backend(&prefix, strip);
         parsed
             .is_under(&prefix)

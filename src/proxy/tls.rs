@@ -68,7 +68,8 @@ impl Identity {
         }
 
         // Clients expect the leaf first, and each certificate before its issuer's.
-        let (mut chain, mut next) = (Vec::new(), Some(leaf));
+        let mut chain = Vec::new();
+        let mut next = Some(leaf);
         while let Some(index) = next {
             let (der, parsed) = rest.remove(index);
             chain.push(der.clone());

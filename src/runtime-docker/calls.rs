@@ -233,8 +233,8 @@ impl Runtime for Docker {
         let network = probe::enter(container)?;
         let stream = network.connect(from.port, CONNECT_DEADLINE).await;
         let stream = Box::new(stream.map_err(broken)?);
-        let told = fetch(stream, from.path(), SCRAPE_BYTES_MAX).await?;
-        Ok(String::from_utf8_lossy(&told).into_owned())
+        let body = fetch(stream, from.path(), SCRAPE_BYTES_MAX).await?;
+        Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
     async fn exec(&self, container: &str, exec: &Exec) -> Result<ExecOutcome, RuntimeError> {
@@ -337,9 +337,10 @@ impl Runtime for Docker {
         if state.running != Some(true) || state.paused == Some(paused) {
             return Ok(false);
         }
-        let changed = match paused {
-            true => client.bollard.pause_container(container).await,
-            false => client.bollard.unpause_container(container).await,
+        let changed = if paused {
+            client.bollard.pause_container(container).await
+        } else {
+            client.bollard.unpause_container(container).await
         };
         changed.map(|()| true).map_err(failed)
     }

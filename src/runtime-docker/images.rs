@@ -305,7 +305,8 @@ mod tests {
             (false, vec![pulled.clone()])
         );
         // The containerd image store.
-        let (made_up, by_digest) = (format!("app@{id}"), format!("app:1@{id}"));
+        let made_up = format!("app@{id}");
+        let by_digest = format!("app:1@{id}");
         assert_eq!(references(&["app:1"], &[&made_up]), (true, vec![]));
         assert_eq!(
             references(&["app:1", &by_digest], &[&made_up, &by_digest]),

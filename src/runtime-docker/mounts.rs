@@ -96,8 +96,11 @@ mod tests {
             ("src=a,dst=/b,volume-subpath=c", "volume-subpath", 45),
             ("type=image,src=web:1,dst=/b", "type=image", 48),
         ] {
-            let said = refused(text, since - 1).unwrap();
-            assert!(said.contains(option) && said.contains("/b"), "{said}");
+            let message = refused(text, since - 1).unwrap();
+            assert!(
+                message.contains(option) && message.contains("/b"),
+                "{message}"
+            );
             assert_eq!(refused(text, since), None, "{text}");
         }
         for text in [

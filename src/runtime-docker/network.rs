@@ -65,7 +65,8 @@ impl Docker {
         &self,
         network: &LocalNetwork,
     ) -> Result<(), RuntimeError> {
-        let (client, name) = (self.client().await?, network.engine_name());
+        let client = self.client().await?;
+        let name = network.engine_name();
         let options = None::<InspectNetworkOptions>;
         let found = client.bollard.inspect_network(&name, options).await;
         match found.map_err(|error| runtime_error(Call::Network, error)) {
@@ -141,7 +142,8 @@ impl Docker {
             .map_err(|error| runtime_error(Call::Other, error))?;
         let cluster = cluster.to_string();
         let ours = networks.into_iter().filter_map(|network| {
-            let (name, labels) = (network.name?, network.labels.unwrap_or_default());
+            let name = network.name?;
+            let labels = network.labels.unwrap_or_default();
             let implements = match labels.get(LABEL_CLUSTER) {
                 Some(owner) if *owner != cluster => return None,
                 Some(_) => labels.get(LABEL_NETWORK).and_then(|id| id.parse().ok()),

@@ -57,7 +57,8 @@ pub(crate) async fn request(
             grpc::check(boxed(connect(probe.port).await?), address, service).await
         }
         ProbeProtocol::Http { path, tls, headers } => {
-            let (tls, path) = (*tls, path.clone());
+            let tls = *tls;
+            let path = path.clone();
             let connect = |port| async move { connect(port).await.map(boxed) };
             http::check(http::Location { address, tls, path }, headers, connect).await
         }

@@ -142,7 +142,9 @@ mod tests {
         for (architecture, machine, first) in [("amd64", 62, 0xb8), ("arm64", 183, 0x00)] {
             let file = executable(architecture).unwrap();
             let number = |at: usize| u64::from_le_bytes(file[at..at + 8].try_into().unwrap());
-            let (entry, address, size) = (number(24), number(64 + 16), number(64 + 32));
+            let entry = number(24);
+            let address = number(64 + 16);
+            let size = number(64 + 32);
             assert_eq!((file[18], size), (machine, file.len() as u64));
             assert_eq!((entry - address, file[176]), (176, first));
         }

@@ -32,14 +32,15 @@ impl Confinement {
                 .split_once('.')?;
             uid.parse().ok().zip(gid.parse().ok())
         };
-        let root = match has("name=userns") {
-            false => (0, 0),
-            true => mapped().ok_or_else(|| {
+        let root = if has("name=userns") {
+            mapped().ok_or_else(|| {
                 format!(
                     "cannot set the owner of secrets and configs: the engine remaps users, but its data directory \
                      {data_dir} does not end in UID.GID"
                 )
-            })?,
+            })?
+        } else {
+            (0, 0)
         };
         Ok(Self {
             root,
@@ -70,9 +71,10 @@ impl Confinement {
     /// Returns the options for mounting a `ramfs`. It cannot store an SELinux label per file, so
     /// one label for all its files is set as a mount option.
     pub fn mount_options(self) -> String {
-        match self.selinux {
-            true => format!("mode=0700,context=\"{SELINUX_LABEL}\""),
-            false => "mode=0700".to_owned(),
+        if self.selinux {
+            format!("mode=0700,context=\"{SELINUX_LABEL}\"")
+        } else {
+            "mode=0700".to_owned()
         }
     }
 }

@@ -210,8 +210,8 @@ impl Runtime for Bounded {
         from: &MetricsEndpoint,
     ) -> Result<String, String> {
         let telling = self.inner.told(container, from);
-        let told = timeout(SCRAPE_TIMEOUT, telling).await;
-        told.unwrap_or_else(|_| Err(format!("no response within {SCRAPE_TIMEOUT:?}")))
+        let scraped = timeout(SCRAPE_TIMEOUT, telling).await;
+        scraped.unwrap_or_else(|_| Err(format!("no response within {SCRAPE_TIMEOUT:?}")))
     }
 
     async fn exec(&self, container: &str, exec: &Exec) -> Result<ExecOutcome, RuntimeError> {

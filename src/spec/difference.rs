@@ -9,7 +9,8 @@ use crate::routing::HttpRoute;
 /// changed.
 pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
     let mut found = Vec::new();
-    let (old, new) = (&previous.task_template, &spec.task_template);
+    let old = &previous.task_template;
+    let new = &spec.task_template;
     container(&old.container_spec, &new.container_spec, &mut found);
     options(
         previous.main_container().options,
@@ -149,7 +150,8 @@ fn options(old: &ContainerOptions, new: &ContainerOptions, found: &mut Vec<Strin
 
 /// Lists the addresses of the routes that were added or changed, and of those that were removed.
 fn routes(previous: &ServiceSpec, spec: &ServiceSpec, found: &mut Vec<String>) {
-    let (old, new) = (previous.routes(), spec.routes());
+    let old = previous.routes();
+    let new = spec.routes();
     let changed = new.iter().filter(|route| !old.contains(route));
     let mut names: Vec<String> = changed.map(HttpRoute::address).collect();
     let kept: Vec<String> = new.iter().map(HttpRoute::address).collect();

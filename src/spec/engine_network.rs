@@ -66,7 +66,8 @@ mod tests {
 
     #[test]
     fn open_overlays_sort_first_and_internal_ones_last() {
-        let (open, local) = (engine_name("z", ID, false), local_engine_name("m", ID));
+        let open = engine_name("z", ID, false);
+        let local = local_engine_name("m", ID);
         assert!(open < local && local < engine_name("a", ID, true));
     }
 

@@ -113,7 +113,8 @@ impl FileReference {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let name = text(&reference[kind.name_key()]);
         if name.is_empty() || text(&reference[kind.id_key()]).is_empty() {
-            let (id, name) = (kind.id_key(), kind.name_key());
+            let id = kind.id_key();
+            let name = kind.name_key();
             return Err(format!(
                 "malformed {word} reference: {id} and {name} are both required"
             ));
@@ -266,7 +267,8 @@ mod tests {
             secrets: vec![reference("db", json!(292))],
             ..ContainerSpec::default()
         };
-        let (old, new) = (SecretId::from_bits(1).into(), SecretId::from_bits(2).into());
+        let old = SecretId::from_bits(1).into();
+        let new = SecretId::from_bits(2).into();
         assert!(spec.refers_to(&[old].into()) && !spec.refers_to(&[new].into()));
         spec.redirect_files(&[old].into(), new);
         let moved = spec.files().next().unwrap();

@@ -184,9 +184,15 @@ impl ServiceSpec {
         self.swarmr.as_ref()?.kubernetes.as_deref()
     }
 
+    /// Returns whether the service was lowered from a Kubernetes object. Rules that depend on that
+    /// belong in [`Self::semantics`].
+    pub fn is_workload(&self) -> bool {
+        self.workload().is_some()
+    }
+
     /// Returns whether the tasks are Kubernetes pods that use their node's network.
     pub fn is_host_network_pod(&self) -> bool {
-        self.workload().is_some() && self.uses_host_network()
+        self.is_workload() && self.uses_host_network()
     }
 
     pub fn uses_host_network(&self) -> bool {
@@ -225,10 +231,8 @@ mod tests {
 
     #[test]
     fn a_uid_keeps_all_bits() {
-        let (bits, text) = (
-            0x0123_4567_89ab_cdef_0011_2233_4455_6677,
-            "01234567-89ab-cdef-0011-223344556677",
-        );
+        let bits = 0x0123_4567_89ab_cdef_0011_2233_4455_6677;
+        let text = "01234567-89ab-cdef-0011-223344556677";
         assert_eq!((uid(bits).as_str(), uid_bits(text)), (text, Some(bits)));
         assert_eq!(uid_bits("0123456789abcdef0011223344556677"), None);
     }

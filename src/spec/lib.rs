@@ -41,6 +41,7 @@ pub mod schedule;
 mod schema;
 pub mod secret;
 pub mod selector;
+pub mod semantics;
 pub mod service;
 pub mod subnet6;
 pub mod taint;

@@ -194,10 +194,8 @@ impl ClusterExtension {
                     .as_ref()
                     .is_some_and(|it| it.problems(Some(api.port)).len() > it.problems(None).len()))
         {
-            let (field, allowed) = (
-                "Swarmr.KubernetesApi.Port".to_owned(),
-                "the remote API or the HTTP proxy already listens on this port",
-            );
+            let field = "Swarmr.KubernetesApi.Port".to_owned();
+            let allowed = "the remote API or the HTTP proxy already listens on this port";
             found.push(problem(field, api.port.to_string(), allowed));
         }
         found

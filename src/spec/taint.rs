@@ -120,9 +120,10 @@ impl Toleration {
     }
 
     pub(crate) fn is_valid(&self) -> bool {
-        match self.key.is_empty() {
-            true => self.value.is_none(),
-            false => is_key(&self.key) && self.value.as_deref().is_none_or(is_value),
+        if self.key.is_empty() {
+            self.value.is_none()
+        } else {
+            is_key(&self.key) && self.value.as_deref().is_none_or(is_value)
         }
     }
 }

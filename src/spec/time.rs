@@ -56,8 +56,11 @@ impl fmt::Display for Nanos {
             f.write_str("-")?;
         }
         let length = self.0.unsigned_abs();
-        let (seconds, fraction) = (length / SECOND, length % SECOND);
-        let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+        let seconds = length / SECOND;
+        let fraction = length % SECOND;
+        let hours = seconds / 3600;
+        let minutes = seconds / 60 % 60;
+        let seconds = seconds % 60;
         if hours > 0 {
             write!(f, "{hours}h")?;
         }

@@ -205,9 +205,10 @@ impl<'a> Evaluator<'a> {
         }
         let value = piped.unwrap_or(Value::Missing);
         for name in &pipeline.variables {
-            match pipeline.declares {
-                true => self.variables.push((name, value.clone())),
-                false => *self.variable(name)? = value.clone(),
+            if pipeline.declares {
+                self.variables.push((name, value.clone()))
+            } else {
+                *self.variable(name)? = value.clone();
             }
         }
         Ok(value)

@@ -92,7 +92,8 @@ fn compare(left: &Value, right: &Value) -> Result<Ordering, Fault> {
         _ => None,
     };
     order.ok_or_else(|| {
-        let (left, right) = (left.type_name(), right.type_name());
+        let left = left.type_name();
+        let right = right.type_name();
         FaultKind::Arguments.with(format!(
             "incompatible types for comparison: {left} and {right}"
         ))
@@ -187,9 +188,10 @@ fn elements(list: &Value) -> Result<Vec<String>, Fault> {
 }
 
 fn join(parts: &[String], separator: &str, max_bytes: usize) -> Result<Value, Fault> {
-    match parts.len().saturating_mul(separator.len()) <= max_bytes {
-        true => Ok(parts.join(separator).into()),
-        false => Err(FaultKind::Limit.with("the result of join is too long")),
+    if parts.len().saturating_mul(separator.len()) <= max_bytes {
+        Ok(parts.join(separator).into())
+    } else {
+        Err(FaultKind::Limit.with("the result of join is too long"))
     }
 }
 
@@ -204,9 +206,10 @@ fn title(text: &str) -> String {
     let mut titled = String::new();
     let mut starts_word = true;
     for next in text.chars() {
-        match starts_word {
-            true => titled.extend(next.to_uppercase()),
-            false => titled.push(next),
+        if starts_word {
+            titled.extend(next.to_uppercase())
+        } else {
+            titled.push(next)
         }
         starts_word = !next.is_alphanumeric() && next != '_';
     }

@@ -51,9 +51,10 @@ pub(crate) fn lex(text: &str, syntax: Syntax<'_>) -> Result<Vec<Piece>, Error> {
             before = before.trim_end_matches(SPACE);
         }
         if !before.is_empty() {
-            pieces.push(Piece::Text(match syntax.has_text_escapes {
-                true => before.replace("\\t", "\t").replace("\\n", "\n"),
-                false => before.to_owned(),
+            pieces.push(Piece::Text(if syntax.has_text_escapes {
+                before.replace("\\t", "\t").replace("\\n", "\n")
+            } else {
+                before.to_owned()
             }));
         }
         let Some(action) = action else {
@@ -65,9 +66,10 @@ pub(crate) fn lex(text: &str, syntax: Syntax<'_>) -> Result<Vec<Piece>, Error> {
         let after = closing.split_once("}}").map_or("", |(_, after)| after);
         let end = text.len() - after.len() - "}}".len();
         pieces.extend(tokens.map(|tokens| Piece::Action(tokens, start..end)));
-        rest = match closing.starts_with("}}") {
-            true => after,
-            false => after.trim_start_matches(SPACE),
+        rest = if closing.starts_with("}}") {
+            after
+        } else {
+            after.trim_start_matches(SPACE)
         };
     }
 }
@@ -95,10 +97,12 @@ fn lex_action<'t>(
         return Ok((None, rest));
     }
     let mut tokens = Vec::new();
-    let (mut rest, mut is_chained) = (action, false);
+    let mut rest = action;
+    let mut is_chained = false;
     while !closes(rest) {
         if let Some(after) = rest.strip_prefix(SPACE) {
-            (rest, is_chained) = (after, false);
+            rest = after;
+            is_chained = false;
             continue;
         }
         let next = rest.chars().next().ok_or_else(unclosed)?;
@@ -112,13 +116,16 @@ fn lex_action<'t>(
             rest = after;
             continue;
         }
-        let (token, after) =
-            lex_token(next, rest, is_chained).map_err(|fault| match action.contains("}}") {
-                true => fault,
-                false => unclosed(),
-            })?;
+        let (token, after) = lex_token(next, rest, is_chained).map_err(|fault| {
+            if action.contains("}}") {
+                fault
+            } else {
+                unclosed()
+            }
+        })?;
         tokens.push(token);
-        (rest, is_chained) = (after, true);
+        rest = after;
+        is_chained = true;
     }
     Ok((Some(tokens), rest))
 }

@@ -191,7 +191,8 @@ impl<'a> Parser<'a> {
             });
             match end {
                 End::Else([Token::Word(word), rest @ ..]) if word == "if" || word == "with" => {
-                    (keyword, head) = (word, rest);
+                    keyword = word;
+                    head = rest;
                 }
                 end => {
                     let otherwise = self.otherwise(keyword, &end)?;
@@ -269,15 +270,18 @@ impl<'a> Parser<'a> {
         tokens: &mut Tokens<'_>,
         max_variables: usize,
     ) -> Result<Pipeline, Fault> {
-        let (mut variables, mut declares) = (Vec::new(), false);
-        let (mut ahead, mut names) = (tokens.clone(), Vec::new());
+        let mut variables = Vec::new();
+        let mut declares = false;
+        let mut ahead = tokens.clone();
+        let mut names = Vec::new();
         while let Some(Token::Variable(name)) = ahead.next().filter(|_| names.len() < max_variables)
         {
             names.push(name.clone());
             match ahead.next() {
                 Some(Token::Comma) => continue,
                 Some(sign @ (Token::Declare | Token::Assign)) => {
-                    (variables, declares) = (names, *sign == Token::Declare);
+                    variables = names;
+                    declares = *sign == Token::Declare;
                     *tokens = ahead;
                 }
                 _ => {}
@@ -352,12 +356,13 @@ impl<'a> Parser<'a> {
                 .chain(self.syntax.functions)
                 .copied()
         };
-        match known().any(|known| known == name) {
-            true => Ok(Base::Function(name.to_owned())),
-            false => Err(invalid(format!(
+        if known().any(|known| known == name) {
+            Ok(Base::Function(name.to_owned()))
+        } else {
+            Err(invalid(format!(
                 "function {name:?} is not defined: expected one of {}",
                 known().collect::<Vec<_>>().join(" ")
-            ))),
+            )))
         }
     }
 }

@@ -18,11 +18,10 @@ struct Directive<'a> {
 }
 
 pub(crate) fn width(wanted: usize) -> Result<usize, Fault> {
-    match wanted <= MAX_WIDTH {
-        true => Ok(wanted),
-        false => {
-            Err(FaultKind::Limit.with(format!("width {wanted} exceeds the maximum of {MAX_WIDTH}")))
-        }
+    if wanted <= MAX_WIDTH {
+        Ok(wanted)
+    } else {
+        Err(FaultKind::Limit.with(format!("width {wanted} exceeds the maximum of {MAX_WIDTH}")))
     }
 }
 
@@ -119,7 +118,9 @@ impl<'a> Arguments<'a> {
         let mut inside = rest.strip_prefix('[').unwrap_or_default();
         let index = digits(&mut inside);
         if let Some(after) = inside.strip_prefix(']') {
-            (self.next, self.is_reordered, *rest) = (index.wrapping_sub(1), true, after);
+            self.next = index.wrapping_sub(1);
+            self.is_reordered = true;
+            *rest = after;
         }
     }
 
@@ -195,9 +196,12 @@ impl Directive<'_> {
                 let fields = fields
                     .iter()
                     .filter(|it| !matches!(it.value, Value::Missing | Value::Method(_)));
-                let fields = fields.map(|field| match self.has('+') && self.verb == 'v' {
-                    true => format!("{}:{}", field.name, self.apply(&field.value)),
-                    false => self.apply(&field.value),
+                let fields = fields.map(|field| {
+                    if self.has('+') && self.verb == 'v' {
+                        format!("{}:{}", field.name, self.apply(&field.value))
+                    } else {
+                        self.apply(&field.value)
+                    }
                 });
                 Some(format!("{{{}}}", joined(fields.collect())))
             }
@@ -222,11 +226,14 @@ impl Directive<'_> {
 
     /// Adds the sign and pads a number to the width. Zero padding goes between the sign and the digits.
     fn pad_number(self, is_negative: bool, digits: &str) -> String {
-        let sign = match is_negative {
-            true => "-",
-            false if self.has('+') && self.verb != 'v' => "+",
-            false if self.has(' ') => " ",
-            false => "",
+        let sign = if is_negative {
+            "-"
+        } else if self.has('+') && self.verb != 'v' {
+            "+"
+        } else if self.has(' ') {
+            " "
+        } else {
+            ""
         };
         if self.has('0') && !self.has('-') {
             let width = self.width.saturating_sub(sign.len());
@@ -256,10 +263,8 @@ impl Directive<'_> {
     }
 
     fn float(self, number: f64) -> Option<String> {
-        let (size, precision) = (
-            number.abs(),
-            self.precision.map(|it| it.min(MAX_FLOAT_PRECISION)),
-        );
+        let size = number.abs();
+        let precision = self.precision.map(|it| it.min(MAX_FLOAT_PRECISION));
         let digits = match self.verb {
             'f' | 'F' => format!("{size:.*}", precision.unwrap_or(6)),
             'e' | 'E' => scientific(&format!("{size:.*e}", precision.unwrap_or(6)))?,
@@ -313,9 +318,10 @@ fn general(size: f64, precision: Option<usize>) -> Option<String> {
     let shortest = format!("{rounded:e}");
     let exponent: i64 = shortest.split_once('e')?.1.parse().ok()?;
     let limit = precision.map_or(6, |digits| digits.max(1) as i64);
-    match (-4..limit).contains(&exponent) {
-        true => Some(rounded.to_string()),
-        false => scientific(&shortest),
+    if (-4..limit).contains(&exponent) {
+        Some(rounded.to_string())
+    } else {
+        scientific(&shortest)
     }
 }
 

@@ -234,7 +234,8 @@ mod tests {
 
     #[test]
     fn a_link_is_good_once_and_not_for_long() {
-        let (gate, begin) = (Authenticator::new(), Timestamp(0));
+        let gate = Authenticator::new();
+        let begin = Timestamp(0);
         assert!(!gate.has_guests(begin));
         let code = gate.invite(invitation(), begin);
         assert!(gate.has_guests(begin));
@@ -253,7 +254,8 @@ mod tests {
 
     #[test]
     fn a_session_ends_with_its_time() {
-        let (gate, begin) = (Authenticator::new(), Timestamp(0));
+        let gate = Authenticator::new();
+        let begin = Timestamp(0);
         let code = gate.invite(invitation(), begin);
         let (session, _) = gate.enter(&code, begin).unwrap();
         let last = begin + Nanos(HOUR.0 - 1);

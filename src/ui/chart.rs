@@ -16,7 +16,7 @@ pub(crate) struct Chart<'a> {
     pub(crate) title: &'a str,
     pub(crate) now: Option<f64>,
     /// One value per time step, oldest first. A missing value leaves a gap.
-    pub(crate) figures: &'a [Option<f64>],
+    pub(crate) samples: &'a [Option<f64>],
     /// The time that the steps cover. It ends now.
     pub(crate) length: Nanos,
     /// Minimum for the upper end of the y axis. The axis extends further if a value is higher.
@@ -26,19 +26,22 @@ pub(crate) struct Chart<'a> {
 
 impl Chart<'_> {
     pub(crate) fn render(&self) -> Markup {
-        let figures = self.with_now();
+        let samples = self.with_now();
         let stats = [
             (self.now, "now"),
-            (mean(&figures), "average"),
-            (most(&figures), "peak"),
+            (mean(&samples), "average"),
+            (most(&samples), "peak"),
         ];
-        let known = stats.into_iter().filter(|(figure, _)| figure.is_some());
+        let known = stats
+            .into_iter()
+            .filter(|(measurement, _)| measurement.is_some());
         let known: Vec<String> = known
-            .map(|(figure, words)| format!("{} {words}", (self.write)(figure)))
+            .map(|(measurement, words)| format!("{} {words}", (self.write)(measurement)))
             .collect();
-        let ([line, area], top) = (self.paths(&figures), self.top(&figures));
+        let [line, area] = self.paths(&samples);
+        let top = self.top(&samples);
         html! {
-            figure.chart {
+            measurement.chart {
                 figcaption id=(self.id) {
                     strong { (self.title) } " "
                     @if known.is_empty() { "no data" } @else { (known.join(", ")) }
@@ -61,8 +64,8 @@ impl Chart<'_> {
     }
 
     /// Returns the upper end of the y axis, rounded up so that it and its half are round numbers.
-    fn top(&self, figures: &[Option<f64>]) -> f64 {
-        let peak = most(figures).unwrap_or(0.0).max(self.least);
+    fn top(&self, samples: &[Option<f64>]) -> f64 {
+        let peak = most(samples).unwrap_or(0.0).max(self.least);
         // Sizes are written in powers of two.
         if (self.write)(Some(1024.0)) == "1KiB" {
             return peak.max(2.0).log2().ceil().exp2();
@@ -74,26 +77,27 @@ impl Chart<'_> {
 
     /// Merges the current value into the last step, whose average may be missing or lag behind.
     fn with_now(&self) -> Vec<Option<f64>> {
-        let mut figures = self.figures.to_vec();
-        let last = figures.pop().flatten();
-        figures.push(last.into_iter().chain(self.now).reduce(f64::max));
-        figures
+        let mut samples = self.samples.to_vec();
+        let last = samples.pop().flatten();
+        samples.push(last.into_iter().chain(self.now).reduce(f64::max));
+        samples
     }
 
     /// Returns SVG path data, such as `M0 60H2.5V30H5`, for the step line and the area below it.
-    fn paths(&self, figures: &[Option<f64>]) -> [String; 2] {
-        let top = self.top(figures);
-        let step = WIDTH / figures.len().max(1) as f64;
-        let (mut line, mut area) = (String::new(), String::new());
+    fn paths(&self, samples: &[Option<f64>]) -> [String; 2] {
+        let top = self.top(samples);
+        let step = WIDTH / samples.len().max(1) as f64;
+        let mut line = String::new();
+        let mut area = String::new();
         let mut done = 0_usize;
-        for run in figures.chunk_by(|one, next| one.is_some() == next.is_some()) {
+        for run in samples.chunk_by(|one, next| one.is_some() == next.is_some()) {
             let begin = step * done as f64;
             let mut levels = String::new();
-            for figure in run {
+            for value in run {
                 done += 1;
-                if let Some(figure) = figure {
+                if let Some(value) = value {
                     // A line at the very edge would be clipped.
-                    let y = HEIGHT - 1.0 - figure / top * (HEIGHT - 2.0);
+                    let y = HEIGHT - 1.0 - value / top * (HEIGHT - 2.0);
                     // Writing to a string cannot fail.
                     let _ = write!(levels, "V{y:.1}H{:.1}", step * done as f64);
                 }
@@ -123,28 +127,28 @@ mod tests {
 
     use super::*;
 
-    fn chart(now: Option<f64>, figures: &[Option<f64>]) -> Chart<'_> {
+    fn chart(now: Option<f64>, samples: &[Option<f64>]) -> Chart<'_> {
         Chart {
             id: "a",
             title: "Cores",
             now,
-            figures,
+            samples,
             length: Nanos::from_secs(3600),
             least: 1.0,
             write: number,
         }
     }
 
-    fn stats(now: Option<f64>, figures: &[Option<f64>]) -> String {
-        let drawn = chart(now, figures).render().into_string();
+    fn stats(now: Option<f64>, samples: &[Option<f64>]) -> String {
+        let drawn = chart(now, samples).render().into_string();
         let (_, words) = drawn.split_once("</strong> ").unwrap();
         words.split("</figcaption>").next().unwrap().to_owned()
     }
 
     #[test]
     fn a_line_has_a_level_for_each_step_and_gaps() {
-        let figures = [Some(0.0), Some(2.0), None, Some(1.0)];
-        let [line, area] = chart(None, &figures).paths(&figures);
+        let samples = [Some(0.0), Some(2.0), None, Some(1.0)];
+        let [line, area] = chart(None, &samples).paths(&samples);
         assert_eq!(line, "M0.0 59.0H75.0V1.0H150.0M225.0 30.0H300.0");
         assert_eq!(
             area,
@@ -166,11 +170,11 @@ mod tests {
             labels(chart(None, &[Some(31.0)])),
             "40, 20, 0, 60 min ago, 30 min ago, now"
         );
-        let figures = [Some(f64::from(450 << 20))];
+        let samples = [Some(f64::from(450 << 20))];
         let memory = Chart {
             length: Nanos::from_secs(24 * 3600),
             write: HISTORY_METRICS[1].write,
-            ..chart(None, &figures)
+            ..chart(None, &samples)
         };
         assert_eq!(
             labels(memory),
@@ -180,9 +184,9 @@ mod tests {
 
     #[test]
     fn stats_text_shows_only_known_values() {
-        let figures = [Some(0.0), Some(2.0), None, Some(1.0)];
-        assert_eq!(stats(Some(0.5), &figures), "0.5 now, 1 average, 2 peak");
-        assert_eq!(stats(None, &figures), "1 average, 2 peak");
+        let samples = [Some(0.0), Some(2.0), None, Some(1.0)];
+        assert_eq!(stats(Some(0.5), &samples), "0.5 now, 1 average, 2 peak");
+        assert_eq!(stats(None, &samples), "1 average, 2 peak");
         assert_eq!(stats(None, &[None]), "no data");
         assert!(!chart(None, &[]).render().into_string().contains("<svg"));
     }
@@ -190,8 +194,8 @@ mod tests {
     #[test]
     fn there_is_never_more_now_than_at_most() {
         let all: [&[Option<f64>]; 4] = [&[], &[None], &[Some(2.0), None], &[Some(2.0), Some(1.0)]];
-        for figures in all {
-            let stats = stats(Some(3.0), figures);
+        for samples in all {
+            let stats = stats(Some(3.0), samples);
             assert!(
                 stats.starts_with("3 now") && stats.ends_with(", 3 peak"),
                 "{stats}"

@@ -72,7 +72,8 @@ impl Draft {
     /// time, so drafts are converted one at a time, and on a blocking thread so that they cannot
     /// delay the cluster's heartbeats.
     async fn understood(&self) -> Result<(Stack, Vec<Finding>), Vec<Finding>> {
-        let (draft, turn) = (self.clone(), TURN.acquire().await);
+        let draft = self.clone();
+        let turn = TURN.acquire().await;
         let reading = spawn_blocking(move || {
             let _turn = turn;
             draft.convert()
@@ -186,7 +187,8 @@ async fn deploy(
     prunes: bool,
     doing: DeployMode,
 ) -> (Vec<String>, Result<(), Refusal>) {
-    let (client, heard) = (visitor.insider.client(), ProgressLog::default());
+    let client = visitor.insider.client();
+    let heard = ProgressLog::default();
     let order = DeployOptions {
         client: &client,
         // A dry run need not wait for registries.

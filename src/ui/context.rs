@@ -102,9 +102,10 @@ impl QuerySchedule {
     /// Schedules the next query. If the first one failed, it is repeated with the next update,
     /// which has a longer deadline.
     pub(crate) fn finish(&mut self, succeeded: bool) {
-        let pause = match self.next.is_none() && !succeeded {
-            true => Duration::ZERO,
-            false => QUERY_INTERVAL,
+        let pause = if self.next.is_none() && !succeeded {
+            Duration::ZERO
+        } else {
+            QUERY_INTERVAL
         };
         self.next = Some(Instant::now() + pause);
     }

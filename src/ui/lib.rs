@@ -201,7 +201,8 @@ impl WebUi {
     fn follow(&self, visitor: &UiUser, visit: UiRequest) -> Response<Body> {
         let of = visit.query.get("of").unwrap_or_default();
         let (path, query) = of.split_once('?').unwrap_or((of, ""));
-        let (path, query) = (segments(path), Query::parse(Some(query)));
+        let path = segments(path);
+        let query = Query::parse(Some(query));
         let path: Vec<&str> = path.iter().skip(1).map(String::as_str).collect();
         let Some(view) = View::parse(&path) else {
             return missing(visitor, "There is no such view.");

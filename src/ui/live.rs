@@ -41,7 +41,8 @@ const REFRESH: Duration = Duration::from_secs(10);
 
 /// Returns the URL of the update stream for a browser that already shows `rendered`.
 pub(crate) fn href(visit: &UiRequest, rendered: &RenderedView) -> String {
-    let (view, seen) = (encode(&visit.target), digest(&marks(rendered)));
+    let view = encode(&visit.target);
+    let seen = digest(&marks(rendered));
     format!("{}?of={view}&seen={seen}", path(&["live"]))
 }
 
@@ -124,7 +125,9 @@ impl Live {
         // All subscribers wake at once, so add jitter to spread out their rendering.
         sleep(self.pause.mul_f64(2.0 * rand::random::<f64>())).await;
         let visitor = self.gate.visitor(&self.visit)?;
-        let (view, query, memory) = (&self.view, &self.query, &mut self.memory);
+        let view = &self.view;
+        let query = &self.query;
+        let memory = &mut self.memory;
         let drawn = async {
             let ctx = ViewContext::now(&visitor.insider, (view, query), memory).await;
             compute::run(|| view.render(&ctx)).await
@@ -139,9 +142,10 @@ impl Live {
             Some(has) => changes(has, &marks, &rendered),
         };
         self.has = Some(marks);
-        Some(match update.is_empty() {
-            true => ":\n\n".to_owned(),
-            false => update,
+        Some(if update.is_empty() {
+            ":\n\n".to_owned()
+        } else {
+            update
         })
     }
 }
@@ -180,7 +184,8 @@ fn seen(visit: &UiRequest) -> Option<u64> {
 }
 
 fn changes(has: &[PartDigest], marks: &[PartDigest], rendered: &RenderedView) -> String {
-    let (had_ids, ids) = (has.iter().map(|it| &it.0), marks.iter().map(|it| &it.0));
+    let had_ids = has.iter().map(|it| &it.0);
+    let ids = marks.iter().map(|it| &it.0);
     if !had_ids.eq(ids) {
         return all(rendered, marks);
     }

@@ -45,8 +45,9 @@ pub(crate) async fn sign_in(gate: &Authenticator, visit: &UiRequest) -> Response
     let Some((session, invitation)) = gate.enter(code, visit.now()) else {
         return used();
     };
-    let (name, lifetime) = (cookie_name(visit), invitation.lifetime);
-    cookie::set(home(), visit, (&name, &session), lifetime)
+    let name = cookie_name(visit);
+    let lifetime = invitation.lifetime;
+    cookie::set(home(), visit, &name, &session, lifetime)
 }
 
 /// Ends both kinds of session, so that the browser does not fall back to the other one.

@@ -126,9 +126,10 @@ pub(crate) fn state(tone: Tone, words: &str) -> Markup {
 
 /// Renders a task's state.
 pub(crate) fn task_state(task: &Task) -> Markup {
-    match is_unready(task) {
-        true => state(Tone::Busy, "running, not ready"),
-        false => state(Tone::of(task.status.state), &word(&task.status.state)),
+    if is_unready(task) {
+        state(Tone::Busy, "running, not ready")
+    } else {
+        state(Tone::of(task.status.state), &word(&task.status.state))
     }
 }
 

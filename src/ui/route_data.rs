@@ -112,7 +112,8 @@ mod tests {
         let measured = with(&["No task serves.", "The port is taken."]);
         cache.store(&[with(&["No task serves."])], Ok(vec![measured.clone()]));
         let mut later = with(&[]);
-        (later.traffic, later.targets[0].traffic) = (None, None);
+        later.traffic = None;
+        later.targets[0].traffic = None;
         cache.add_to(&mut later);
         assert_eq!(later.problems, ["The port is taken."]);
         assert_eq!(later.traffic, measured.traffic);

@@ -31,7 +31,8 @@ struct Hit {
 /// Redirects to an exact or sole match, or else lists the matches. With the `list` parameter, which
 /// the page's script sends, it returns only the list.
 pub(crate) fn answer(visitor: &UiUser, query: &Query) -> Response<Body> {
-    let (state, text) = (visitor.insider.state(), query.get("q").unwrap_or_default());
+    let state = visitor.insider.state();
+    let text = query.get("q").unwrap_or_default();
     let hits = hits(&state, text.trim(), visitor.insider.namespaces().is_some());
     if query.get("list").is_some() {
         return reply::html(StatusCode::OK, list(&hits));
@@ -57,12 +58,14 @@ fn hits(state: &State, text: &str, is_namespaced: bool) -> Vec<Hit> {
     if text.is_empty() {
         return Vec::new();
     }
-    let (original, text) = (text, text.to_lowercase());
+    let original = text;
+    let text = text.to_lowercase();
     let mut found: Vec<(usize, Hit)> = Vec::new();
     let mut consider = |kind: &'static str, name: &str, href: &dyn Fn() -> String| {
         if let Some(at) = name.to_lowercase().find(&text) {
             let rank = if name.len() == text.len() { 0 } else { 1 + at };
-            let (name, href) = (name.to_owned(), href());
+            let name = name.to_owned();
+            let href = href();
             found.push((rank, Hit { kind, name, href }));
         }
     };

@@ -60,7 +60,8 @@ pub(crate) fn show(visitor: &UiUser, task: &Task, query: &Query) -> Response<Bod
     let name = task_name(task, &visitor.insider.state());
     let id = task.id.to_string();
     let mut stream = path(&["tasks", &id, "shell", "stream"]);
-    let (mut title, mut option) = (format!("Shell in {name}"), String::new());
+    let mut title = format!("Shell in {name}");
+    let mut option = String::new();
     if let Some(container) = query.get(CONTAINER) {
         if let Err(why) = find_container(task, Some(container)) {
             return crate::missing(visitor, &why);
@@ -75,7 +76,7 @@ pub(crate) fn show(visitor: &UiUser, task: &Task, query: &Query) -> Response<Bod
         div #terminal data-terminal=(TERMINAL.href()) data-nonce=(nonce)
             data-stream=(stream) {}
         noscript { p { "The terminal requires JavaScript. Use " code { "swarmr service exec -it " (option) (name) " sh" } " instead." } }
-        p #said role="status" {}
+        p #message role="status" {}
         p {
             a #back href=(path(&["tasks", &id])) { "Back to the task" }
             " · Press Shift+Escape to move the focus from the terminal to this link."
@@ -123,7 +124,8 @@ pub(crate) fn open(
     };
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     response.headers_mut().extend(headers);
-    let (by, id) = (visitor.insider.name(), task.id);
+    let by = visitor.insider.name();
+    let id = task.id;
     tracing::info!(target: "swarmr::audit", by, task = %id, "shell requested in the web UI");
     let shell = Shell {
         client: visitor.insider.client(),

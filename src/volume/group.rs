@@ -24,13 +24,13 @@ pub fn set_group(root: &Path, group: u32) -> Result<()> {
         return Ok(());
     }
     let mount = mount_of(&root);
-    walk(
-        &root,
-        &mut |visit| match visit.path.is_root() || mount_of(visit.inode) != mount {
-            true => Ok(()),
-            false => change(visit.inode, visit.path, group),
-        },
-    )?;
+    walk(&root, &mut |visit| {
+        if visit.path.is_root() || mount_of(visit.inode) != mount {
+            Ok(())
+        } else {
+            change(visit.inode, visit.path, group)
+        }
+    })?;
     // The root is last, so that an interrupted walk is repeated.
     change(&root, &TreePath::default(), group)
 }
@@ -48,10 +48,11 @@ fn change(inode: &Inode, path: &TreePath, group: u32) -> Result<()> {
         return Ok(());
     }
     chown(inode.proc_path(), None, Some(group)).context("set the group of", path)?;
-    let mode = match inode.stat.is_dir() {
-        true => inode.stat.mode() & 0o7777 | DIRECTORY_BITS,
+    let mode = if inode.stat.is_dir() {
+        inode.stat.mode() & 0o7777 | DIRECTORY_BITS
+    } else {
         // A set-group-ID program must not gain the new group.
-        false => inode.stat.mode() & 0o5777 | FILE_BITS,
+        inode.stat.mode() & 0o5777 | FILE_BITS
     };
     let changed = fs::set_permissions(inode.proc_path(), Permissions::from_mode(mode));
     changed.context("set the mode of", path)

@@ -101,7 +101,8 @@ impl Inode {
     /// The sorted names in this directory.
     pub(crate) fn names(&self, path: &TreePath) -> Result<Vec<Vec<u8>>> {
         let directory = self.open(OFlags::RDONLY).context("open", path)?;
-        let (mut names, mut budget) = (Vec::new(), Budget::default());
+        let mut names = Vec::new();
+        let mut budget = Budget::default();
         for entry in Dir::new(directory).context("list", path)? {
             let entry = entry.context("list", path)?;
             let name = entry.file_name().to_bytes();
@@ -135,9 +136,10 @@ impl Inode {
     /// Returns the size of a regular file's content in bytes, excluding holes. Returns 0 for other
     /// file types.
     pub(crate) fn data_bytes(&self) -> u64 {
-        match self.stat.is_file() {
-            true => self.stat.size().min(self.stat.blocks().saturating_mul(512)),
-            false => 0,
+        if self.stat.is_file() {
+            self.stat.size().min(self.stat.blocks().saturating_mul(512))
+        } else {
+            0
         }
     }
 
@@ -177,14 +179,16 @@ impl Inode {
 
     fn xattrs(&self, path: &TreePath) -> Result<Xattrs> {
         const ACTION: &str = "read the extended attributes of";
-        let (inode, mut xattrs) = (self.proc_path(), Xattrs::new());
+        let inode = self.proc_path();
+        let mut xattrs = Xattrs::new();
         match rustix::fs::listxattr_query(&inode) {
             Ok(0) | Err(Errno::NOTSUP) => return Ok(xattrs),
             listed => listed.context(ACTION, path)?,
         };
         let mut buffer = vec![0; XATTR_BYTES_MAX];
         let length = rustix::fs::listxattr(&inode, &mut buffer[..]).context(ACTION, path)?;
-        let (names, mut total) = (buffer[..length].to_vec(), length);
+        let names = buffer[..length].to_vec();
+        let mut total = length;
         for name in names.split(|byte| *byte == 0) {
             if name.is_empty() || HOST_XATTRS.contains(&name) {
                 continue;
@@ -215,10 +219,8 @@ impl Inode {
         accessed: Time,
     ) -> Result<()> {
         let inode = self.proc_path();
-        let (owner, mode) = (
-            (metadata.uid, metadata.gid),
-            metadata.mode & PERMISSION_BITS,
-        );
+        let owner = (metadata.uid, metadata.gid);
+        let mode = metadata.mode & PERMISSION_BITS;
         if (self.stat.uid(), self.stat.gid()) != owner {
             std::os::unix::fs::chown(&inode, Some(owner.0), Some(owner.1))
                 .context("set the owner of", path)?;
@@ -245,7 +247,8 @@ impl Inode {
     }
 
     fn set_xattrs(&self, path: &TreePath, desired: &Xattrs) -> Result<()> {
-        let (inode, current) = (self.proc_path(), self.xattrs(path)?);
+        let inode = self.proc_path();
+        let current = self.xattrs(path)?;
         let named = |name: &[u8]| format!("{} of {path}", name.escape_ascii());
         for name in current.keys().filter(|name| !desired.contains_key(*name)) {
             rustix::fs::removexattr(&inode, name.as_slice())

@@ -30,9 +30,10 @@ impl TreePath {
 
     pub(crate) fn join(&self, name: &[u8]) -> Result<Self> {
         check_name(name)?;
-        let joined = match self.is_root() {
-            true => Self(name.to_vec()),
-            false => Self([&self.0, &[SEPARATOR][..], name].concat()),
+        let joined = if self.is_root() {
+            Self(name.to_vec())
+        } else {
+            Self([&self.0, &[SEPARATOR][..], name].concat())
         };
         joined.within_limits()
     }

@@ -41,7 +41,8 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     fn visit(&mut self, path: &TreePath, inode: &Inode) -> Result<()> {
-        let (stat, mut link_to) = (&inode.stat, None);
+        let stat = &inode.stat;
+        let mut link_to = None;
         if !stat.is_dir() && stat.nlink() > 1 {
             self.budget.add_entry(path.bytes())?;
             let first = self.first_names.entry((stat.dev(), stat.ino()));

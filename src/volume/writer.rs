@@ -80,9 +80,10 @@ impl Writer {
     pub(crate) fn find(&self, path: &TreePath) -> Result<Option<Inode>> {
         let mut inode = self.root.duplicate().context("open", path)?;
         for name in path.names() {
-            let child = match inode.stat.is_dir() {
-                true => inode.child(name).context("open", path)?,
-                false => None,
+            let child = if inode.stat.is_dir() {
+                inode.child(name).context("open", path)?
+            } else {
+                None
             };
             let Some(child) = child else {
                 return Ok(None);

@@ -8,8 +8,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
-use super::harness::{PATIENCE, Server, encoded};
-use super::remote::Elsewhere;
+use super::harness::{Server, WAIT_LIMIT, encoded};
+use super::remote::RemoteManager;
 
 /// Both ends of every connection are in this process.
 fn allow_many_files() {
@@ -38,7 +38,7 @@ async fn hold_streams(client: &Client, limit: usize, message: &str) -> Vec<Strea
 async fn streams_and_idle_or_slow_connections_leave_the_socket_usable() {
     allow_many_files();
     let server = Server::manager();
-    let client = Client::new(&server.socket, "test").with_deadline(PATIENCE);
+    let client = Client::new(&server.socket, "test").with_deadline(WAIT_LIMIT);
     let limit = "the limit on the API socket is 1024 per client";
     let mut streams = hold_streams(&client, 1024, limit).await;
     let slow = "POST /configs/create HTTP/1.1\r\nHost: docker\r\nContent-Length: 9\r\n\r\n{";
@@ -51,24 +51,25 @@ async fn streams_and_idle_or_slow_connections_leave_the_socket_usable() {
     }
     let config = json!({"Name": "c", "Data": "Yw=="});
     server.post("/configs/create", &config).await.expect(201);
-    let event = timeout(PATIENCE, streams[0].next()).await.unwrap();
+    let event = timeout(WAIT_LIMIT, streams[0].next()).await.unwrap();
     let event: Value = serde_json::from_slice(&event.unwrap().unwrap()).unwrap();
     assert_eq!(event["Type"], "config", "the oldest stream is still open");
-    let closed = timeout(PATIENCE, waiting[0].read(&mut [0])).await.unwrap();
+    let closed = timeout(WAIT_LIMIT, waiting[0].read(&mut [0]))
+        .await
+        .unwrap();
     assert_eq!(closed.unwrap(), 0);
 }
 
 #[tokio::test]
 async fn a_viewer_and_strangers_cannot_lock_out_a_remote_admin() {
     allow_many_files();
-    let manager = Elsewhere::start().await;
-    let (viewer, admin) = (
-        manager.client("viewer").await,
-        manager.client("admin").await,
-    );
+    let manager = RemoteManager::start().await;
+    let viewer = manager.client("viewer").await;
+    let admin = manager.client("admin").await;
     let limit = "the limit for remote viewers is 384 per client";
     let _streams = hold_streams(&viewer, 384, limit).await;
-    let (mut idle, mut strangers) = (Vec::new(), Vec::new());
+    let mut idle = Vec::new();
+    let mut strangers = Vec::new();
     for _ in 0..200 {
         idle.push(viewer.connect().await.unwrap());
     }
@@ -108,7 +109,7 @@ async fn a_long_list_is_sent_in_chunks_even_after_a_half_close() {
         .unwrap();
     stream.shutdown().await.unwrap();
     let mut response = Vec::new();
-    let read = timeout(PATIENCE, stream.read_to_end(&mut response)).await;
+    let read = timeout(WAIT_LIMIT, stream.read_to_end(&mut response)).await;
     read.unwrap().unwrap();
     assert!(response.ends_with(&listed.body), "{} bytes", response.len());
 }

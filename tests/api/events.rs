@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::containers::Cluster;
 use super::fake_control::FakeControl;
 use super::fake_engine::FakeEngine;
-use super::harness::{PATIENCE, Recorded, Server, send, service};
+use super::harness::{Recorded, Server, WAIT_LIMIT, send, service};
 
 /// A client that reads events line by line.
 struct Listener {
@@ -43,7 +43,7 @@ impl Listener {
                 let line: Vec<u8> = self.pending.drain(..=end).collect();
                 return Some(serde_json::from_slice(&line).unwrap());
             }
-            let frame = timeout(PATIENCE, self.body.frame())
+            let frame = timeout(WAIT_LIMIT, self.body.frame())
                 .await
                 .unwrap()?
                 .unwrap();
@@ -201,9 +201,9 @@ async fn preexisting_objects_produce_no_events() {
     let control = FakeControl::outside();
     let server = Server::start(control, EngineAddress::Fake);
     // Simulate a starting manager, which goes from an empty state to one with old objects.
-    let former = FakeControl::manager(&recorded);
-    former.add_worker(NodeId::from_bits(5), "eco2");
-    server.control.take_over(&former);
+    let previous = FakeControl::manager(&recorded);
+    previous.add_worker(NodeId::from_bits(5), "eco2");
+    server.control.take_over(&previous);
     server
         .post("/configs/create", &json!({"Name": "c", "Data": "Yw=="}))
         .await
@@ -316,7 +316,7 @@ async fn a_stream_that_drops_events_ends_with_an_error_and_a_cursor() {
             .unwrap()
             .ends_with(&format!("since={cursor}"))
     );
-    let end = timeout(PATIENCE, tasks.body.frame()).await.unwrap();
+    let end = timeout(WAIT_LIMIT, tasks.body.frame()).await.unwrap();
     assert!(matches!(end, Some(Err(_))), "{end:?}");
 
     let resumed = server

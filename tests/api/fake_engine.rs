@@ -50,7 +50,8 @@ impl FakeEngine {
         let held = holds.clone();
         let serving = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (noted, held) = (noted.clone(), held.clone());
+                let noted = noted.clone();
+                let held = held.clone();
                 let service = service_fn(move |request| {
                     let line = format!("{} {}", request.method(), request.uri());
                     noted.lock().unwrap().push(line);
@@ -216,11 +217,12 @@ async fn registry(path: &str, request: &Request<Incoming>) -> Response<Body> {
     if path.contains("/slow") {
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     }
-    let digest = match path.contains('@') {
-        true => [CURRENT_DIGEST, OLD_DIGEST]
+    let digest = if path.contains('@') {
+        [CURRENT_DIGEST, OLD_DIGEST]
             .into_iter()
-            .find(|it| path.contains(&it.hex())),
-        false => Some(CURRENT_DIGEST),
+            .find(|it| path.contains(&it.hex()))
+    } else {
+        Some(CURRENT_DIGEST)
     };
     match digest {
         Some(digest) => json_body(&json!({"Descriptor": {"digest": digest}, "Platforms": [

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::fake_control::FakeControl;
 
 /// Timeout for any single step of a test, long enough for slow hosts.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 /// A server that shuts down when it is dropped.
 pub(crate) struct Server {
@@ -100,7 +100,7 @@ impl Server {
     pub(crate) async fn stop(mut self) {
         self.shutdown.cancel();
         let serving = self.serving.take().unwrap();
-        timeout(PATIENCE, serving).await.unwrap().unwrap();
+        timeout(WAIT_LIMIT, serving).await.unwrap().unwrap();
     }
 
     pub(crate) async fn get(&self, path: &str) -> Answer {
@@ -127,7 +127,7 @@ impl Server {
             .unwrap();
         let response = send(&self.socket, request).await;
         let (parts, body) = response.into_parts();
-        let body = timeout(PATIENCE, body.collect()).await.unwrap().unwrap();
+        let body = timeout(WAIT_LIMIT, body.collect()).await.unwrap().unwrap();
         Answer {
             status: parts.status,
             headers: parts.headers,
@@ -149,7 +149,7 @@ pub(crate) async fn send(socket: &Path, request: Request<Full<Bytes>>) -> Respon
         .await
         .unwrap();
     tokio::spawn(connection.with_upgrades());
-    timeout(PATIENCE, sender.send_request(request))
+    timeout(WAIT_LIMIT, sender.send_request(request))
         .await
         .unwrap()
         .unwrap()
@@ -171,7 +171,7 @@ pub(crate) async fn run(
         .env("PATH", "/usr/bin:/bin")
         .kill_on_drop(true)
         .output();
-    let output = timeout(PATIENCE, running).await.unwrap().unwrap();
+    let output = timeout(WAIT_LIMIT, running).await.unwrap().unwrap();
     (
         output.status.success(),
         String::from_utf8(output.stdout).unwrap(),
@@ -231,7 +231,7 @@ pub(crate) async fn eventually<T>(mut found: impl FnMut() -> Option<T>) -> T {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, search).await.unwrap()
+    timeout(WAIT_LIMIT, search).await.unwrap()
 }
 
 /// Recorded responses of a real engine.

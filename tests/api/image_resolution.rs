@@ -35,7 +35,8 @@ const fn id(number: u8) -> Digest {
 
 impl Cluster {
     async fn start() -> Self {
-        let (engine, recorded) = (FakeEngine::start().await, Recorded::load("api-1.41"));
+        let engine = FakeEngine::start().await;
+        let recorded = Recorded::load("api-1.41");
         Self {
             server: Server::start(FakeControl::manager(&recorded), engine.address()),
             manager: recorded.node,

@@ -139,7 +139,7 @@ async fn nodes_are_reported_without_tasks_and_with_their_summed_history() {
 #[tokio::test]
 async fn invalid_queries_are_rejected() {
     let server = server().await;
-    for (query, status, said) in [
+    for (query, status, output) in [
         ("?since=10m", 400, "since requires one of"),
         ("?node=eco1&service=web", 400, "mutually exclusive"),
         ("?nodes=1&service=web", 400, "mutually exclusive"),
@@ -149,6 +149,6 @@ async fn invalid_queries_are_rejected() {
     ] {
         let answer = server.get(&format!("/swarmr/v1/load{query}")).await;
         let message = answer.expect(status).message();
-        assert!(message.contains(said), "{query}: {message}");
+        assert!(message.contains(output), "{query}: {message}");
     }
 }

@@ -78,9 +78,9 @@ fn the_manual_lists_every_metric_and_alert() {
     let path = file("docs/monitoring.md");
     let manual = std::fs::read_to_string(&path).unwrap();
     let lists = lists();
-    let (said, listed) = manual.split_at(manual.find("\n## All metrics").unwrap());
+    let (output, listed) = manual.split_at(manual.find("\n## All metrics").unwrap());
     if std::env::var_os("SWARMR_BLESS").is_some() {
-        std::fs::write(&path, format!("{said}{lists}")).unwrap();
+        std::fs::write(&path, format!("{output}{lists}")).unwrap();
     } else {
         assert_eq!(
             listed, lists,

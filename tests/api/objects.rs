@@ -63,10 +63,8 @@ async fn objects_are_listed_updated_by_version_and_removed() {
     let server = with_team().await;
     for path in [POLICY, SELECTOR, NAMESPACE] {
         let (kind, name) = path.rsplit_once('/').unwrap();
-        let (old, version) = (
-            server.get(path).await.json(),
-            version_of(&server, path).await,
-        );
+        let old = server.get(path).await.json();
+        let version = version_of(&server, path).await;
         let again = server.post(&format!("{kind}/create"), &old["Spec"]).await;
         again.expect(409);
         update(&server, path, |spec| {

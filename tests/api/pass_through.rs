@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::fake_control::FakeControl;
 use super::fake_engine::FakeEngine;
-use super::harness::{PATIENCE, Recorded, Server, send};
+use super::harness::{Recorded, Server, WAIT_LIMIT, send};
 
 fn server(engine: &FakeEngine) -> Server {
     let recorded = Recorded::load("api-1.41");
@@ -82,7 +82,7 @@ async fn an_upgraded_connection_carries_both_halves() {
         stream.read_to_string(&mut rest).await.unwrap();
         assert_eq!(rest, "got 12 bytes");
     };
-    timeout(PATIENCE, conversation).await.unwrap();
+    timeout(WAIT_LIMIT, conversation).await.unwrap();
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn streams_are_handed_on_as_they_come() {
         .body(Full::default())
         .unwrap();
     let mut response = send(&server.socket, request).await;
-    let frame = timeout(PATIENCE, response.body_mut().frame())
+    let frame = timeout(WAIT_LIMIT, response.body_mut().frame())
         .await
         .unwrap();
     let data = frame.unwrap().unwrap().into_data().unwrap();
@@ -272,7 +272,7 @@ async fn version_is_renegotiated_when_the_engine_changes() {
         paths
     });
     server.get("/v1.41/images/json").await.expect(200);
-    let paths = timeout(PATIENCE, serving).await.unwrap().unwrap();
+    let paths = timeout(WAIT_LIMIT, serving).await.unwrap().unwrap();
     assert_eq!(paths, ["/version", "/v1.44/images/json"]);
 }
 

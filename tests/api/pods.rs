@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::fake_control::FakeControl;
 use super::fake_engine::FakeEngine;
-use super::harness::{PATIENCE, Recorded, Server, encoded, send, version_of};
+use super::harness::{Recorded, Server, WAIT_LIMIT, encoded, send, version_of};
 use crate::page::upgrade;
 
 pub(crate) const NOT_READY: &str = "container main: readiness probe failed: <refused>";
@@ -44,7 +44,8 @@ pub(crate) fn pod_spec(name: &str) -> Value {
 
 impl Pod {
     pub(crate) async fn start() -> Self {
-        let (engine, recorded) = (FakeEngine::start().await, Recorded::load("api-1.41"));
+        let engine = FakeEngine::start().await;
+        let recorded = Recorded::load("api-1.41");
         let server = Server::start(FakeControl::manager(&recorded), engine.address());
         upgrade(&server);
         let created = server.post("/services/create", &pod_spec("web")).await;
@@ -262,7 +263,7 @@ async fn a_followed_log_continues_after_restarts_in_place() {
             pieces.next().await.expect("the stream is open").unwrap();
         }
     };
-    timeout(PATIENCE, read).await.unwrap();
+    timeout(WAIT_LIMIT, read).await.unwrap();
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use super::harness::PATIENCE;
+use super::harness::WAIT_LIMIT;
 
 /// A receiver that stops when it is dropped.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Drop for Receiver {
 }
 
 fn answer(stream: TcpStream, shared: &Shared) -> std::io::Result<()> {
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(WAIT_LIMIT))?;
     let mut reader = BufReader::new(&stream);
     let mut headers = BTreeMap::new();
     loop {
@@ -141,7 +141,8 @@ impl Got {
     pub(crate) fn is_signed_with(&self, key: &str) -> bool {
         let key = key.strip_prefix("whsec_").unwrap();
         let key = hmac::Key::new(hmac::HMAC_SHA256, &STANDARD.decode(key).unwrap());
-        let (id, at) = (self.header("webhook-id"), self.header("webhook-timestamp"));
+        let id = self.header("webhook-id");
+        let at = self.header("webhook-timestamp");
         let signed = [format!("{id}.{at}.").as_bytes(), &self.body].concat();
         let signature = self.header("webhook-signature").strip_prefix("v1,");
         let signature = STANDARD.decode(signature.unwrap_or_default());

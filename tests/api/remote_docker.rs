@@ -8,8 +8,8 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::docker_clients;
-use super::harness::PATIENCE;
-use super::remote::Elsewhere;
+use super::harness::WAIT_LIMIT;
+use super::remote::RemoteManager;
 
 /// A user's computer, which has only the client's files for reaching the manager.
 struct Laptop {
@@ -32,10 +32,10 @@ impl Laptop {
             .current_dir(self.home.path())
             .kill_on_drop(true)
             .output();
-        let output = timeout(PATIENCE, running).await.unwrap().unwrap();
-        let mut said = String::from_utf8_lossy(&output.stdout).into_owned();
-        said.push_str(&String::from_utf8_lossy(&output.stderr));
-        (output.status.success(), said)
+        let output = timeout(WAIT_LIMIT, running).await.unwrap().unwrap();
+        let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
+        text.push_str(&String::from_utf8_lossy(&output.stderr));
+        (output.status.success(), text)
     }
 }
 
@@ -43,11 +43,11 @@ impl Laptop {
 async fn a_context_made_here_works_there() {
     let swarmr = Path::new(env!("CARGO_BIN_EXE_swarmr"));
     for docker in docker_clients() {
-        let elsewhere = Elsewhere::start().await;
+        let remote = RemoteManager::start().await;
         let laptop = Laptop {
             home: tempfile::tempdir().unwrap(),
         };
-        let socket = elsewhere.server.socket.to_str().unwrap();
+        let socket = remote.server.socket.to_str().unwrap();
         let make = [
             "--socket",
             socket,
@@ -59,13 +59,13 @@ async fn a_context_made_here_works_there() {
             "--address",
             "localhost",
         ];
-        let (made, said) = laptop.run(swarmr, &make, &[]).await;
-        assert!(made, "{said}");
+        let (made, output) = laptop.run(swarmr, &make, &[]).await;
+        assert!(made, "{output}");
 
         let import = ["context", "import", "alice", "alice/client.dockercontext"];
-        let (imported, said) = laptop.run(&docker, &import, &[]).await;
-        assert!(imported, "{said}");
-        let address = format!("tcp://127.0.0.1:{}", elsewhere.port);
+        let (imported, output) = laptop.run(&docker, &import, &[]).await;
+        assert!(imported, "{output}");
+        let address = format!("tcp://127.0.0.1:{}", remote.port);
         let folder = laptop.home.path().join("alice");
         let by_environment = [
             ("DOCKER_HOST", address.as_str()),
@@ -94,11 +94,11 @@ async fn a_context_made_here_works_there() {
             ),
         ] {
             let words: Vec<&str> = words.split(' ').collect();
-            let (worked, said) = laptop.run(&docker, &words, environment).await;
-            assert_eq!(worked, works, "{} {words:?}\n{said}", docker.display());
+            let (worked, output) = laptop.run(&docker, &words, environment).await;
+            assert_eq!(worked, works, "{} {words:?}\n{output}", docker.display());
             assert!(
-                said.contains(says),
-                "{} {words:?}\n{said}",
+                output.contains(says),
+                "{} {words:?}\n{output}",
                 docker.display()
             );
         }
@@ -111,8 +111,8 @@ async fn a_context_made_here_works_there() {
                 &by_environment,
             ),
         ] {
-            let (worked, said) = laptop.run(swarmr, &words, environment).await;
-            assert!(worked && said.contains("web"), "{words:?}\n{said}");
+            let (worked, output) = laptop.run(swarmr, &words, environment).await;
+            assert!(worked && output.contains("web"), "{words:?}\n{output}");
         }
     }
 }

@@ -90,11 +90,11 @@ async fn configs_change_their_labels_only() {
         .post(&format!("/configs/c/update?version={version}"), &changed)
         .await
         .expect(400);
-    let said = answer.message();
+    let output = answer.message();
     assert!(
-        said.contains("only updates to Labels are allowed")
-            && said.contains("swarmr config update c"),
-        "{said}"
+        output.contains("only updates to Labels are allowed")
+            && output.contains("swarmr config update c"),
+        "{output}"
     );
     let labels = json!({"Name": "c", "Labels": {"a": "b"}});
     server

@@ -101,10 +101,10 @@ async fn a_network_with_few_addresses_left_is_warned_of() {
     let report = server.get("/swarmr/v1/status").await.expect(200).json();
     let warnings = report["warnings"].as_array().unwrap();
     assert_eq!(warnings.len(), before + 1, "{warnings:?}");
-    let said = warnings[before].as_str().unwrap();
+    let output = warnings[before].as_str().unwrap();
     assert!(
-        said.starts_with("network app has 1 of 6 addresses left in 10.9.0.0/29: "),
-        "{said}"
+        output.starts_with("network app has 1 of 6 addresses left in 10.9.0.0/29: "),
+        "{output}"
     );
 }
 
@@ -133,7 +133,8 @@ async fn a_job_that_failed_is_a_problem_until_a_run_of_it_has_completed() {
         });
     };
     let failed = || {
-        let (state, consensus) = (control.state(), control.consensus());
+        let state = control.state();
+        let consensus = control.consensus();
         let report = status_report(&state, &consensus, &control.standing(), control.now());
         let mut problems = report.problems.into_iter().map(|problem| problem.what);
         problems.find(|what| what.contains(" of job has failed"))
@@ -152,7 +153,8 @@ async fn a_job_that_failed_is_a_problem_until_a_run_of_it_has_completed() {
 fn without_a_quorum_reports_unreachable_managers_and_recovery_steps() {
     let control = FakeControl::manager(&Recorded::load("api-1.41"));
     let here = Recorded::load("api-1.41").node;
-    let (second, third) = (NodeId::from_bits(2), NodeId::from_bits(3));
+    let second = NodeId::from_bits(2);
+    let third = NodeId::from_bits(3);
     control.add_worker(second, "eco2");
     let consensus = Consensus {
         term: 4,
@@ -197,7 +199,8 @@ fn a_machine_that_was_shut_down_is_a_problem_once_it_does_not_come_back() {
     let worker = NodeId::from_bits(2);
     control.add_worker(worker, "eco2");
     let seen = |after_s: i64| {
-        let (state, consensus) = (control.state(), control.consensus());
+        let state = control.state();
+        let consensus = control.consensus();
         let now = state.clock() + Nanos::from_secs(after_s);
         let report = status_report(&state, &consensus, &control.standing(), now);
         let mut problems = report.problems.iter().map(|problem| problem.what.clone());
@@ -237,8 +240,8 @@ fn an_even_number_of_managers_is_warned_of() {
             voters: (1..=managers).map(NodeId::from_bits).collect(),
             ..Consensus::default()
         };
-        let standing = control.standing();
-        let report = status_report(&control.state(), &consensus, &standing, control.now());
+        let node_state = control.standing();
+        let report = status_report(&control.state(), &consensus, &node_state, control.now());
         let mut warnings = report.warnings.into_iter();
         warnings.find(|warning| warning.contains("tolerate"))
     };
@@ -264,9 +267,9 @@ async fn a_start_interval_on_an_old_engine_is_reported() {
     server
         .control
         .run_task(web, Slot::Replica(1), here, TaskState::Running);
-    let said = warnings().await;
+    let output = warnings().await;
     assert!(
-        said.contains("service web has a health check start interval") && said.contains("eco1"),
-        "{said}"
+        output.contains("service web has a health check start interval") && output.contains("eco1"),
+        "{output}"
     );
 }

@@ -61,8 +61,8 @@ async fn waiting_step_appears_paused_to_docker_and_resumes_when_promoted() {
         .post("/services/create", &web("web:1"))
         .await
         .expect(201);
-    let said = verb(&server, "promote", 409).await;
-    assert!(said.contains("does not wait for a promotion"), "{said}");
+    let output = verb(&server, "promote", 409).await;
+    assert!(output.contains("does not wait for a promotion"), "{output}");
     update(&server, &web("web:2")).await;
     roll(&server, |rollout| rollout.hold = Some(Hold::Promotion));
     let service = server.get("/services/web").await.expect(200).json();
@@ -93,8 +93,8 @@ async fn updates_are_paused_and_resumed() {
         .post("/services/create", &web("web:1"))
         .await
         .expect(201);
-    let said = verb(&server, "pause", 409).await;
-    assert!(said.contains("no update is in progress"), "{said}");
+    let output = verb(&server, "pause", 409).await;
+    assert!(output.contains("no update is in progress"), "{output}");
     update(&server, &web("web:2")).await;
     for _ in 0..2 {
         verb(&server, "pause", 200).await;
@@ -164,8 +164,8 @@ async fn revisions_are_listed_shown_and_returned_to() {
         ("rollback", 400, "expected a number"),
         ("rollback?revision=3", 409, "revision 3 already"),
     ] {
-        let said = verb(&server, path, status).await;
-        assert!(said.contains(says), "{path}: {said}");
+        let output = verb(&server, path, status).await;
+        assert!(output.contains(says), "{path}: {output}");
     }
     server
         .get("/swarmr/v1/services/web/revisions/9")
@@ -191,8 +191,8 @@ async fn services_are_stopped_started_and_restarted() {
     let services = server.get("/services?status=true").await.expect(200).json();
     assert_eq!(services[0]["Swarmr"], json!({"Stopped": true}));
     assert_eq!(services[0]["ServiceStatus"]["DesiredTasks"], 3);
-    let said = verb(&server, "restart", 409).await;
-    assert!(said.contains("swarmr service start"), "{said}");
+    let output = verb(&server, "restart", 409).await;
+    assert!(output.contains("swarmr service start"), "{output}");
     verb(&server, "start", 200).await;
     let before = server.get("/services/web").await.expect(200).json();
     assert_eq!(before.get("Swarmr"), None);
@@ -239,8 +239,8 @@ async fn settings_that_make_no_sense_are_refused_with_what_to_do() {
         let mut spec = web("web:1");
         *spec.pointer_mut(pointer).unwrap() = value;
         let answer = server.post("/services/create", &spec).await.expect(400);
-        let said = answer.message();
-        assert!(said.contains(says), "{pointer}: {said}");
+        let output = answer.message();
+        assert!(output.contains(says), "{pointer}: {output}");
     }
     let mut unknown = web("web:1");
     unknown["Swarmr"]["Update"]["Canary"] = json!(true);

@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 
 use super::containers::Cluster;
 use super::fake_engine::FakeEngine;
-use super::harness::{PATIENCE, Server, run, service};
+use super::harness::{Server, WAIT_LIMIT, run, service};
 
 const TASK: &str = "agent.1.x";
 
@@ -26,7 +26,8 @@ fn task_client(cluster: &Cluster) -> Client {
         let path = cluster.server.socket.with_file_name(name);
         (UnixListener::bind(&path).unwrap(), path)
     };
-    let ((own, _), (listener, path)) = (listen("own"), listen("task"));
+    let (own, _) = listen("own");
+    let (listener, path) = listen("task");
     let (sender, connections) = mpsc::channel(1);
     let control: Arc<dyn Control> = cluster.server.control.clone();
     tokio::spawn(serve_with_tasks(
@@ -61,10 +62,8 @@ async fn a_task_sees_the_cluster_but_only_its_own_nodes_containers() {
     let id = |task: &Value| task["Status"]["ContainerStatus"]["ContainerID"].clone();
     let remote = tasks.iter().map(id).find(|id| *id != local[0]["Id"]);
     let remote = remote.unwrap().as_str().unwrap().to_owned();
-    let (inspect, exec) = (
-        format!("/containers/{remote}/json"),
-        format!("/containers/{remote}/exec"),
-    );
+    let inspect = format!("/containers/{remote}/json");
+    let exec = format!("/containers/{remote}/exec");
     let inspected: Result<Value, ClientError> = task.get(&inspect).await;
     assert!(
         matches!(&inspected, Err(ClientError::Refused { status, .. }) if *status == 404),
@@ -82,7 +81,7 @@ async fn a_task_sees_the_cluster_but_only_its_own_nodes_containers() {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(PATIENCE, subscribed).await.unwrap();
+    timeout(WAIT_LIMIT, subscribed).await.unwrap();
     // The daemon's own socket does reach that node. A subscription would have arrived there first.
     cluster.server.get(&inspect).await.expect(200);
     assert!(!has_events(&cluster.there));

@@ -68,8 +68,8 @@ async fn flapping_service_raises_an_alert_that_is_delivered() {
     let told = eventually(|| receiver.taken("alert")).await.event();
     assert_eq!(told["Action"], "begin");
     assert_eq!(told["Actor"]["ID"], "service-flapping");
-    let said = &told["Actor"]["Attributes"];
-    assert_eq!([&said["about"], &said["severity"]], ["web", "warning"]);
+    let output = &told["Actor"]["Attributes"];
+    assert_eq!([&output["about"], &output["severity"]], ["web", "warning"]);
     let status = server.get("/swarmr/v1/status").await.expect(200).json();
     assert_eq!(status["alerts"][0]["id"], "service-flapping", "{status}");
 }
@@ -162,14 +162,14 @@ async fn the_authorization_header_is_the_newest_version_of_a_secret() {
     server.post("/configs/create", &config).await.expect(201);
     let refused = eventually(|| receiver.got().pop()).await;
     assert_eq!(refused.header("authorization"), "Bearer hunter2");
-    let former = server.control.state().find_secret("token").unwrap().clone();
+    let previous = server.control.state().find_secret("token").unwrap().clone();
     server.control.apply(Op::RenewSecret {
-        former: former.id,
-        version: former.meta.version,
+        former: previous.id,
+        version: previous.meta.version,
         id: SecretId::from_bits(99),
         spec: Box::new(SecretSpec {
             data: SecretPayload::new("Bearer new"),
-            ..former.spec.clone()
+            ..previous.spec.clone()
         }),
     });
     let is_renewed = |got: &Got| got.header("authorization") == "Bearer new";

@@ -183,7 +183,9 @@ fn serve(stream: UnixStream, answers: &mut Answers, asked: &Mutex<Vec<Asked>>) -
     if reader.read_line(&mut line).unwrap_or(0) == 0 {
         return false;
     }
-    let (mut length, mut request_id, mut registry_auth) = (0, String::new(), String::new());
+    let mut length = 0;
+    let mut request_id = String::new();
+    let mut registry_auth = String::new();
     loop {
         let mut header = String::new();
         if reader.read_line(&mut header).unwrap_or(0) == 0 || header.trim().is_empty() {

@@ -95,15 +95,15 @@ async fn another_file_rolls_the_services_and_labels_do_not() {
         ours(&server, &[&[kind, "update", "it"], &labels[..]].concat()).await;
         let shown = ours(&server, &inspect).await;
         assert_eq!(shown.trim(), format!("{} {{\"c\":\"d\"}}", old.trim()));
-        let (success, new, said) = run(swarmr(), &server, &[kind, "update", "it", file]).await;
-        assert!(success && new != old, "{said}");
+        let (success, new, output) = run(swarmr(), &server, &[kind, "update", "it", file]).await;
+        assert!(success && new != old, "{output}");
         assert!(
-            said.contains(&format!("services that use it: {kind}")),
-            "{said}"
+            output.contains(&format!("services that use it: {kind}")),
+            "{output}"
         );
         let shown = ours(&server, &inspect).await;
         assert_eq!(shown.trim(), format!("{} {{\"c\":\"d\"}}", new.trim()));
-        let (success, _, said) = run(swarmr(), &server, &[kind, "update", "it"]).await;
-        assert!(!success && said.contains("nothing to change"), "{said}");
+        let (success, _, output) = run(swarmr(), &server, &[kind, "update", "it"]).await;
+        assert!(!success && output.contains("nothing to change"), "{output}");
     }
 }

@@ -253,7 +253,8 @@ fn assert_escaped(command: &str, hostile: &Ran, harmless: &Ran) {
 
 #[test]
 fn every_command_escapes_every_field() {
-    let (hostile, harmless) = (daemon(HOSTILE), daemon("harmless"));
+    let hostile = daemon(HOSTILE);
+    let harmless = daemon("harmless");
     let commands = "service ls; service ps web; service ps --no-trunc web; service inspect --pretty web; \
         service history web; service runs web; service explain web; service plan web; service stats web; \
         service rm web; stack ls; stack ls -q; stack services s; stack ps s; stack rm -d s; \

@@ -16,6 +16,6 @@ fn secret_prompt_explains_how_to_end_input() {
         .stdin(Stdio::null())
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("Ctrl-D") && said.contains("new"), "{said}");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.contains("Ctrl-D") && text.contains("new"), "{text}");
 }

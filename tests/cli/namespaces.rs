@@ -20,7 +20,8 @@ fn named(id: &str, name: &str) -> Value {
 }
 
 fn daemon() -> Canned {
-    let (own, foreign) = (named(SERVICE, "team_web"), named(FOREIGN, "web"));
+    let own = named(SERVICE, "team_web");
+    let foreign = named(FOREIGN, "web");
     let mut foreign_task = task("running", "")[0].clone();
     foreign_task["ID"] = json!("b".repeat(25));
     foreign_task["ServiceID"] = json!(FOREIGN);
@@ -130,10 +131,8 @@ fn a_new_service_and_its_references_are_qualified() {
          --sidecar log=log:1 --container-opt log:mount=src=logs,dst=/logs --container-opt log:secret=db api:1",
     );
     let sent = daemon.sent("POST /services/create");
-    let (main, log) = (
-        "/TaskTemplate/ContainerSpec",
-        "/Swarmr/Containers/0/ContainerSpec",
-    );
+    let main = "/TaskTemplate/ContainerSpec";
+    let log = "/Swarmr/Containers/0/ContainerSpec";
     for (pointer, expected) in [
         ("/Name".to_owned(), "team_api"),
         ("/TaskTemplate/Networks/0/Target".to_owned(), "team_back"),

@@ -44,7 +44,9 @@ fn drain_reports_remaining_tasks_and_why() {
         {"ID": "y", "Name": "web.3", "Reason": "waits for its turn to leave its node"}
     ]}});
     done["Swarmr"] = json!({"Drain": {"Tasks": []}});
-    let (active, draining, done) = (node().to_string(), draining.to_string(), done.to_string());
+    let active = node().to_string();
+    let draining = draining.to_string();
+    let done = done.to_string();
     let daemon = Canned::start(&[
         ("POST /nodes/", &[(200, "")]),
         (
@@ -55,13 +57,13 @@ fn drain_reports_remaining_tasks_and_why() {
     let ran = daemon.run(&["node", "drain", "--wait", "--timeout", "5m", NODE]);
     assert_eq!(ran.code, 0, "{}", ran.stderr);
     assert_eq!(ran.stdout, format!("{NODE}\n"));
-    for said in [
+    for output in [
         "2 left, 1 blocked",
         "db.1: cannot leave its node: no room",
         "web.3: waits for its turn",
         ": drained",
     ] {
-        assert!(ran.stderr.contains(said), "{said}: {}", ran.stderr);
+        assert!(ran.stderr.contains(output), "{output}: {}", ran.stderr);
     }
     let asked = daemon.asked();
     let update = asked.iter().find(|it| it.line.starts_with("POST")).unwrap();

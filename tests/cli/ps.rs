@@ -80,14 +80,15 @@ fn logs_finds_services_tasks_and_containers_and_prefixes_only_replicas() {
     let single = service(&Value::Null);
     let mut several = single.clone();
     several["Spec"]["Mode"]["Replicated"]["Replicas"] = 2.into();
-    let (services, nodes) = (json!([single]).to_string(), json!([node()]).to_string());
-    let (single, several, tasks) = (single.to_string(), several.to_string(), tasks().to_string());
+    let services = json!([single]).to_string();
+    let nodes = json!([node()]).to_string();
+    let single = single.to_string();
+    let several = several.to_string();
+    let tasks = tasks().to_string();
     let logs = |kind: &str, id: &str| format!("GET /{kind}/{id}/logs");
     let of_service = logs("services", SERVICE);
-    let (of_running, of_failed) = (
-        logs("tasks", &"e".repeat(25)),
-        logs("tasks", &"c".repeat(25)),
-    );
+    let of_running = logs("tasks", &"e".repeat(25));
+    let of_failed = logs("tasks", &"c".repeat(25));
     let missing = r#"{"message":"not found"}"#;
     let daemon = Canned::start(&[
         ("GET /services", &[(200, &services)]),

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::against_api::swarmr;
 use crate::api::containers::Cluster;
-use crate::api::harness::{PATIENCE, run};
+use crate::api::harness::{WAIT_LIMIT, run};
 
 #[tokio::test]
 async fn ports_of_this_machine_lead_into_a_container_of_another_node() {
@@ -51,7 +51,7 @@ async fn ports_of_this_machine_lead_into_a_container_of_another_node() {
         }
         forwarding.kill().await.unwrap();
     };
-    timeout(PATIENCE, conversation).await.unwrap();
+    timeout(WAIT_LIMIT, conversation).await.unwrap();
 }
 
 #[tokio::test]
@@ -63,7 +63,7 @@ async fn a_command_ends_as_the_one_in_the_container_did() {
         .args(["service", "exec", "-t", "web.2", "true"])
         .stdin(Stdio::null())
         .output();
-    let output = timeout(PATIENCE, status).await.unwrap().unwrap();
+    let output = timeout(WAIT_LIMIT, status).await.unwrap().unwrap();
     assert_eq!(output.status.code(), Some(7), "{output:?}");
     let (_, _, stderr) = reach(&["service", "exec", "web.9", "true"]).await;
     assert!(

@@ -288,7 +288,8 @@ fn run_waits_for_the_tasks_the_certificate_and_a_response() {
 fn run_says_why_the_url_does_not_answer() {
     // None of these cases gets as far as sending a request.
     let listed = route("web.localhost", "/", "http://web.localhost");
-    let (mut failing, mut taken) = (listed.clone(), listed);
+    let mut failing = listed.clone();
+    let mut taken = listed;
     failing["Certificate"] = json!({
         "Source": "acme", "State": "failing", "Error": "no DNS record", "RetryAt": "2200-01-01T00:00:00Z",
     });

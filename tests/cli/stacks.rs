@@ -108,8 +108,8 @@ fn files_made_to_break_their_readers_are_refused_with_the_place() {
         &["stack", "config", "-c", &path],
     );
     assert_eq!(ran.code, 0, "{}", ran.stderr);
-    let said = "ignored in a cluster: container_name";
-    assert!(ran.stderr.contains(said), "{}", ran.stderr);
+    let output = "ignored in a cluster: container_name";
+    assert!(ran.stderr.contains(output), "{}", ran.stderr);
 }
 
 #[test]

@@ -102,7 +102,8 @@ fn a_terminal_asks_twice_without_echo() {
             &daemon,
             &["script", "--quiet", "--command", &create, "/dev/null"],
         );
-        let (mut input, mut output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+        let mut input = child.stdin.take().unwrap();
+        let mut output = child.stdout.take().unwrap();
         let mut shown = String::new();
         for (prompt, answer) in [("Password: ", "hidden-1\n"), ("the password: ", second)] {
             while !shown.ends_with(prompt) {

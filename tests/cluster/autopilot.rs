@@ -36,7 +36,7 @@ fn permanently_lost_manager_is_replaced() {
         "update --managers 0",
     ];
     let by_hand = format!("node demote {lost_id}");
-    command(&by_hand, 4, &says).judge(first).unwrap();
+    command(&by_hand, 4, &says).verify(first).unwrap();
 
     local[lost].kill().unwrap();
     let left = (0..4).filter(|place| *place != lost);

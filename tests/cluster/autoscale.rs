@@ -19,21 +19,21 @@ fn service_follows_its_metrics_across_leader_changes() -> Result<()> {
     converged(&local[0], "work", 4)?;
     let listed = run(&local[1], "service ls");
     ensure!(listed.contains("4/4 (autoscaled 1-4)"), "{listed}");
-    let told = run(&local[1], "service explain work");
+    let output = run(&local[1], "service explain work");
     for part in [
         "queue 30 (target 3): ",
         "stays at 4 (1-4)",
         " ago: 1 to 4, queue 30 (target 3)",
     ] {
-        ensure!(told.contains(part), "{told}");
+        ensure!(output.contains(part), "{output}");
     }
-    let former = leader(&local)?;
-    local[former].kill()?;
+    let previous = leader(&local)?;
+    local[previous].kill()?;
     let other = &local[leader(&local)?];
     run(other, "service update -d --autoscale max=2 work");
     converged(other, "work", 2)?;
-    let told = run(other, "service explain work");
-    ensure!(told.contains("4 to 2, max is 2"), "{told}");
+    let output = run(other, "service explain work");
+    ensure!(output.contains("4 to 2, max is 2"), "{output}");
     Ok(())
 }
 
@@ -48,8 +48,8 @@ fn idle_service_scales_to_zero() -> Result<()> {
     );
     converged(node, "web", 1)?;
     converged(node, "web", 0)?;
-    let told = run(node, "service explain web");
-    ensure!(told.contains("1 to 0, no connections for 2s"), "{told}");
+    let output = run(node, "service explain web");
+    ensure!(output.contains("1 to 0, no connections for 2s"), "{output}");
     eventually("an event reports the scaling", SOON, || {
         let events = run(node, "events --since 10m --until 1s --filter type=service");
         ensure!(events.contains("no connections for 2s"), "{events}");

@@ -99,8 +99,8 @@ fn a_removed_node_is_cut_off_everywhere() {
             .iter()
             .map(|to| visitor.connect(to).unwrap())
             .collect();
-        let former = id(&local[removed]).unwrap();
-        run(&local[0], &format!("node rm --force {former}"));
+        let previous = id(&local[removed]).unwrap();
+        run(&local[0], &format!("node rm --force {previous}"));
         for (connection, to) in connections.iter().zip(&others) {
             let ended = visitor.ended(connection).unwrap();
             // If the close is read so late that the peer has dropped the connection, it appears as
@@ -151,9 +151,9 @@ fn rotate(node: &LocalNode) -> String {
         .args(["swarm", "ca", "--rotate"])
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{said}{output:?}");
-    said
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{text}{output:?}");
+    text
 }
 
 #[test]
@@ -170,12 +170,13 @@ fn root_rotates_without_interruption() {
         .iter()
         .map(|to| visitor.connect(to).unwrap())
         .collect();
-    let (old_root, old_token) = (run(node, "ca"), run(node, "join-token -q worker"));
+    let old_root = run(node, "ca");
+    let old_token = run(node, "join-token -q worker");
 
-    let said = rotate(node);
+    let output = rotate(node);
     let root = run(node, "ca");
     assert_ne!(root, old_root);
-    assert!(said.contains(root.trim()), "{said}");
+    assert!(output.contains(root.trim()), "{output}");
     let shown = swarm(node);
     assert_eq!(shown["RootRotationInProgress"], json!(false));
     for other in nodes(node).unwrap() {
@@ -192,7 +193,8 @@ fn root_rotates_without_interruption() {
     assert_eq!(ids(&converged(node, "web", 4).unwrap()), ids(&before));
     let token = run(node, "join-token -q worker");
     let parts = |token: &str| -> Vec<String> { token.split('-').map(str::to_owned).collect() };
-    let (old, new) = (parts(&old_token), parts(&token));
+    let old = parts(&old_token);
+    let new = parts(&token);
     assert_ne!(old[2], new[2], "the digest is another root's");
     assert_eq!(old[3], new[3], "the secret stays");
 
@@ -265,8 +267,8 @@ fn a_token_for_one_node_lets_one_of_many_in() {
         .filter_map(|joined| joined.as_ref().err().map(|error| format!("{error:#}")))
         .collect();
     assert_eq!(refused.len(), 3, "{joined:?}");
-    for said in &refused {
-        assert!(said.contains("which has joined"), "{said}");
+    for output in &refused {
+        assert!(output.contains("which has joined"), "{output}");
     }
     assert_eq!(nodes(manager).unwrap().len(), 2);
     let listed = run(manager, "token ls");

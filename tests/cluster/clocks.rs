@@ -97,7 +97,8 @@ fn delays_survive_jumps_of_the_only_manager_and_its_restart() {
 #[test]
 fn events_are_delivered_after_the_clock_was_set_back() {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap();
-    let (node, receiver) = (&local[0], Receiver::start());
+    let node = &local[0];
+    let receiver = Receiver::start();
     node.set_clock_error(0).unwrap();
     local.form(1).unwrap();
     let url = receiver.url();
@@ -138,7 +139,8 @@ fn delays_survive_a_change_to_a_leader_whose_clock_is_ahead() {
 #[test]
 fn tasks_stay_and_updates_proceed_when_only_the_clock_of_a_worker_jumps() {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 2).unwrap();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     worker.set_clock_error(0).unwrap();
     local.form(1).unwrap();
     for name in ["stays", "web"] {

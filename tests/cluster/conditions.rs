@@ -37,7 +37,8 @@ fn status(manager: &LocalNode) -> Result<String> {
 #[test]
 fn the_tasks_of_a_crashed_engine_stop_counting_and_are_replaced() -> Result<()> {
     let local = cluster(1, 2)?;
-    let (manager, worker) = (&local[0], id(&local[1])?);
+    let manager = &local[0];
+    let worker = id(&local[1])?;
     run(manager, "service create -d --name web --replicas 2 web:1");
     assert_eq!(spread(&converged(manager, "web", 2)?).len(), 2);
 
@@ -73,7 +74,8 @@ fn the_tasks_of_a_crashed_engine_stop_counting_and_are_replaced() -> Result<()> 
 #[test]
 fn a_hung_engine_gets_no_new_tasks_and_keeps_its_own_after_a_short_outage() -> Result<()> {
     let local = cluster(1, 2)?;
-    let (manager, worker) = (&local[0], id(&local[1])?);
+    let manager = &local[0];
+    let worker = id(&local[1])?;
     run(manager, "service create -d --name old --replicas 2 web:1");
     let before = converged(manager, "old", 2)?;
 
@@ -92,7 +94,8 @@ fn a_hung_engine_gets_no_new_tasks_and_keeps_its_own_after_a_short_outage() -> R
 #[test]
 fn a_rejected_task_is_tried_on_another_node() -> Result<()> {
     let local = cluster(1, 2)?;
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     worker.restart_with_own_hostname()?;
     let hostname = eventually("the worker is back under its own name", SOON, || {
         let node = node_seen(manager, &id(worker)?)?;

@@ -28,14 +28,15 @@ fn a_stolen_root_goes_at_once_and_who_was_off_comes_back_by_one_command() {
     let tasks = converged(node, "web", 6).unwrap();
     let stolen = Visitor::disguised_as(&local[3]).unwrap();
     let connection = stolen.connect(node).unwrap();
-    let (root, token) = (run(node, "ca"), run(node, "join-token -q worker"));
+    let root = run(node, "ca");
+    let token = run(node, "join-token -q worker");
 
     let says = ["must rejoin manually", "join tokens", "unlock key", "--yes"];
     let unconfirmed = command("ca --rotate --emergency", 4, &says);
-    unconfirmed.judge(node).unwrap();
+    unconfirmed.verify(node).unwrap();
     assert_eq!(run(node, "ca"), root);
 
-    let said = run(node, "ca --rotate --emergency --yes");
+    let output = run(node, "ca --rotate --emergency --yes");
     assert_ne!(run(node, "ca"), root);
     let secret = |token: &str| token.rsplit('-').next().map(str::to_owned);
     let now = run(node, "join-token -q worker");
@@ -55,10 +56,10 @@ fn a_stolen_root_goes_at_once_and_who_was_off_comes_back_by_one_command() {
     let cut_off = status.matches("trusts no manager").count();
     assert!(cut_off >= 2, "{status}");
 
-    let back = said
+    let back = output
         .lines()
         .find_map(|line| line.trim().strip_prefix("swarmr "));
-    let back = back.unwrap_or_else(|| panic!("no command in {said}"));
+    let back = back.unwrap_or_else(|| panic!("no command in {output}"));
     for (node, was) in &off {
         node.start().unwrap();
         run(node, back);

@@ -121,10 +121,10 @@ fn a_worker_answers_for_itself_and_sends_everything_else_to_the_managers() {
         ),
     ];
     for request in of_the_cluster {
-        request.judge(worker).unwrap();
+        request.verify(worker).unwrap();
     }
     for words in ["node ls", "service ls", "config ls", "join-token worker"] {
-        command(words, 4, &says).judge(worker).unwrap();
+        command(words, 4, &says).verify(worker).unwrap();
     }
 }
 
@@ -134,10 +134,10 @@ fn daemon_outside_a_cluster_explains_how_to_join() {
     let says = ["not a swarm manager", "init", "join"];
     for path in ["/nodes", "/services", "/swarm", "/tasks", "/configs"] {
         request("GET", path, json!(null), 503, &says)
-            .judge(&local[0])
+            .verify(&local[0])
             .unwrap();
     }
     for words in ["node ls", "service ls", "join-token worker"] {
-        command(words, 4, &says).judge(&local[0]).unwrap();
+        command(words, 4, &says).verify(&local[0]).unwrap();
     }
 }

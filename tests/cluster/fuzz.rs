@@ -18,20 +18,21 @@ const SECONDS: &str = "40";
 fn the_api_withstands_what_its_description_allows_and_what_it_does_not() -> Result<()> {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1)?;
     local.form(1)?;
-    let said = |name: &str, usual: &str| std::env::var(name).unwrap_or_else(|_| usual.to_owned());
+    let message =
+        |name: &str, usual: &str| std::env::var(name).unwrap_or_else(|_| usual.to_owned());
     let runtime = Runtime::new()?;
     let url = runtime.block_on(serve(local[0].socket()))?;
     let fuzzed = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/fuzz-api"))
         .arg(url)
-        .arg(said("SWARMR_TEST_FUZZ_SECONDS", SECONDS))
-        .arg(said("PROPTEST_RNG_SEED", "1"))
+        .arg(message("SWARMR_TEST_FUZZ_SECONDS", SECONDS))
+        .arg(message("PROPTEST_RNG_SEED", "1"))
         .output()?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let told = text(&fuzzed.stdout) + &text(&fuzzed.stderr);
+    let output = text(&fuzzed.stdout) + &text(&fuzzed.stderr);
     // The fuzzer also succeeds if it had no time to send anything.
-    let has_asked = told.contains(" generated, ");
-    ensure!(fuzzed.status.success() && has_asked, "{told}");
-    println!("{told}");
+    let has_asked = output.contains(" generated, ");
+    ensure!(fuzzed.status.success() && has_asked, "{output}");
+    println!("{output}");
     local[0].swarmr(&["status"])?.ok()?;
     let log = local[0].log(usize::MAX);
     let panics: Vec<&str> = log

@@ -53,13 +53,14 @@ fn sh(host: &Host, script: &str) -> String {
 #[test]
 fn init_and_join_create_a_context_and_uninstall_removes_it() {
     let hosts = hosts(2).unwrap();
-    let (first, second) = (&hosts[0], &hosts[1]);
+    let first = &hosts[0];
+    let second = &hosts[1];
     sh(
         first,
         "mkdir -p /var/lib/ann && chown 4321:4321 /var/lib/ann && echo ann:x:4321:4321::/var/lib/ann:/bin/sh >>/etc/passwd",
     );
-    let said = init(first, "SUDO_UID=4321", "").unwrap().stderr;
-    assert!(said.contains("docker context use swarmr"), "{said}");
+    let output = init(first, "SUDO_UID=4321", "").unwrap().stderr;
+    assert!(output.contains("docker context use swarmr"), "{output}");
     for user in ["", "HOME=/var/lib/ann"] {
         let nodes = sh(first, &format!("{user} docker --context swarmr node ls"));
         assert!(nodes.contains("Leader"), "{nodes}");
@@ -107,14 +108,14 @@ fn a_users_own_context_of_that_name_is_left_alone() {
         host,
         "docker context create swarmr --docker host=unix:///run/theirs.sock",
     );
-    let said = init(host, "", "").unwrap().stderr;
+    let output = init(host, "", "").unwrap().stderr;
     assert!(
-        said.contains("exists for unix:///run/theirs.sock"),
-        "{said}"
+        output.contains("exists for unix:///run/theirs.sock"),
+        "{output}"
     );
     assert!(
-        said.contains("export DOCKER_HOST=unix:///run/swarmr/docker.sock"),
-        "{said}"
+        output.contains("export DOCKER_HOST=unix:///run/swarmr/docker.sock"),
+        "{output}"
     );
     sh(host, "swarmr uninstall --force --engine fake");
     assert!(sh(host, "docker context inspect swarmr").contains("theirs.sock"));
@@ -156,8 +157,11 @@ fn daemon_options_are_stored_and_the_unit_runs_with_them() {
 
     // A member's daemon is not restarted behind its administrator's back.
     let refused = host.sh("swarmr init --engine fake --metrics 127.0.0.1:9325");
-    let said = refused.unwrap().stderr;
-    assert!(said.contains("not started with this --metrics."), "{said}");
+    let output = refused.unwrap().stderr;
+    assert!(
+        output.contains("not started with this --metrics."),
+        "{output}"
+    );
     serves_metrics(9324);
 
     sh(host, "swarmr leave --force");

@@ -137,7 +137,7 @@ fn unusable_import_source_is_reported() {
     let local = daemons(1).unwrap();
     let node = &local[0];
     let socket = format!("--from-docker-swarm=unix://{}", node.socket().display());
-    for (words, code, said) in [
+    for (words, code, text) in [
         (vec!["import"], 2, "--from-docker-swarm"),
         (
             vec!["import", "--from-docker-swarm=tcp://x:1"],
@@ -164,6 +164,6 @@ fn unusable_import_source_is_reported() {
     ] {
         let output = node.swarmr(&words).unwrap();
         assert_eq!(output.code, Some(code), "{output:?}");
-        assert!(output.stderr.contains(said), "{output:?}");
+        assert!(output.stderr.contains(text), "{output:?}");
     }
 }

@@ -13,7 +13,7 @@ use super::look::{
     BOUNDED, agreed, create_config_soon, daemons, id, local_state, nodes, settled, text,
 };
 use super::random::Random;
-use super::refusal::{judge_all, refused, request};
+use super::refusal::{refused, request, verify_all};
 
 /// Runs `join` with all addresses given.
 fn join(
@@ -38,13 +38,15 @@ fn join(
 #[test]
 fn a_member_can_neither_join_nor_init_again() {
     let local = super::look::cluster(1, 2).unwrap();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     let token = manager
         .swarmr(&["join-token", "-q", "manager"])
         .unwrap()
         .ok()
         .unwrap();
-    let (before, worker_id) = (agreed(manager).unwrap(), id(worker).unwrap());
+    let before = agreed(manager).unwrap();
+    let worker_id = id(worker).unwrap();
     let says = ["already part of a swarm", "leave"];
     for node in [manager, worker] {
         let own = node.address();
@@ -61,11 +63,11 @@ fn a_member_can_neither_join_nor_init_again() {
         let body = json!({"ListenAddr": own, "AdvertiseAddr": own, "RemoteAddrs": [manager.address()],
             "JoinToken": token});
         request("POST", "/swarm/join", body, 503, &says)
-            .judge(node)
+            .verify(node)
             .unwrap();
         let body = json!({"ListenAddr": own, "AdvertiseAddr": own, "Spec": {}});
         request("POST", "/swarm/init", body, 503, &says)
-            .judge(node)
+            .verify(node)
             .unwrap();
     }
     assert_eq!(agreed(manager).unwrap(), before);
@@ -75,7 +77,9 @@ fn a_member_can_neither_join_nor_init_again() {
 #[test]
 fn an_address_that_leads_to_no_manager_is_named() {
     let local = daemons(3).unwrap();
-    let (manager, free, other) = (&local[0], &local[1], &local[2]);
+    let manager = &local[0];
+    let free = &local[1];
+    let other = &local[2];
     manager.init().unwrap();
     let token = manager
         .swarmr(&["join-token", "-q", "worker"])
@@ -104,7 +108,7 @@ fn an_address_that_leads_to_no_manager_is_named() {
     let request_to = |remote: &str, status, says: &[&str]| {
         let body = json!({"ListenAddr": own, "AdvertiseAddr": own, "RemoteAddrs": [remote], "JoinToken": token});
         request("POST", "/swarm/join", body, status, says)
-            .judge(free)
+            .verify(free)
             .unwrap();
         assert_eq!(local_state(free).unwrap(), "inactive");
     };
@@ -135,7 +139,8 @@ fn a_worker_is_no_manager_to_join_through() {
 #[test]
 fn port_in_use_is_named() {
     let local = daemons(2).unwrap();
-    let (manager, free) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let free = &local[1];
     manager.init().unwrap();
     let token = manager
         .swarmr(&["join-token", "-q", "worker"])
@@ -163,7 +168,8 @@ fn port_in_use_is_named() {
 #[test]
 fn an_advertised_address_that_the_manager_cannot_reach_is_not_let_in() {
     let local = daemons(2).unwrap();
-    let (manager, free) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let free = &local[1];
     manager.init().unwrap();
     let token = manager
         .swarmr(&["join-token", "-q", "worker"])
@@ -187,7 +193,8 @@ fn addresses_that_are_none_are_refused_with_what_this_machine_has() {
     let free = &local[0];
     let own = free.address();
     // Errors that the CLI detects are usage errors, and those from the daemon are general errors.
-    let (usage, error) = (2, 1);
+    let usage = 2;
+    let error = 1;
     let table: &[(&str, &str, i32, &[&str])] = &[
         (
             "--advertise-addr",
@@ -239,7 +246,7 @@ fn addresses_that_are_none_are_refused_with_what_this_machine_has() {
             &["sleepy", "active", "pause", "drain"],
         ),
     ];
-    judge_all(table.iter().map(|(flag, value, code, says)| {
+    verify_all(table.iter().map(|(flag, value, code, says)| {
         let mut words = vec!["init", flag, value];
         for other in ["--advertise-addr", "--listen-addr"] {
             if other != *flag {
@@ -262,7 +269,8 @@ fn a_daemon_killed_while_it_makes_or_joins_a_cluster_is_in_it_or_not() {
     let (mut random, seed) = Random::seeded().unwrap();
     println!("SWARMR_TEST_SEED={seed}");
     let local = daemons(4).unwrap();
-    let (manager, founder) = (&local[0], &local[3]);
+    let manager = &local[0];
+    let founder = &local[3];
     manager.init().unwrap();
     local[2]
         .join(manager, &token_of(manager, "manager"))
@@ -279,7 +287,8 @@ fn a_daemon_killed_while_it_makes_or_joins_a_cluster_is_in_it_or_not() {
         let answer = node.api().within(BOUNDED).post(path, &addresses(node));
         answer.is_ok()
     };
-    let (mut inside, mut outside) = (0, 0);
+    let mut inside = 0;
+    let mut outside = 0;
     for _ in 0..8 {
         thread::scope(|scope| {
             scope.spawn(|| ask(&local[1], "/swarm/join"));
@@ -330,7 +339,8 @@ fn token_of(node: &LocalNode, role: &str) -> String {
 #[test]
 fn two_joins_at_once_make_one_member() {
     let local = daemons(2).unwrap();
-    let (manager, free) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let free = &local[1];
     manager.init().unwrap();
     let token = manager
         .swarmr(&["join-token", "-q", "worker"])

@@ -24,16 +24,17 @@ pub(super) fn is_down(by: &LocalNode, node: &str) {
 #[test]
 fn a_worker_that_leaves_is_down_at_once_and_may_be_removed_and_join_again() {
     let local = cluster(1, 2).unwrap();
-    let (manager, worker) = (&local[0], &local[1]);
-    let former = id(worker).unwrap();
-    let said = worker.swarmr(&["leave"]).unwrap().ok().unwrap();
-    assert!(said.contains("left"), "{said}");
+    let manager = &local[0];
+    let worker = &local[1];
+    let previous = id(worker).unwrap();
+    let output = worker.swarmr(&["leave"]).unwrap().ok().unwrap();
+    assert!(output.contains("left"), "{output}");
     assert_eq!(local_state(worker).unwrap(), "inactive");
     // The node is down when the command returns, and does not briefly become ready again.
-    let seen = node_seen(manager, &former).unwrap();
+    let seen = node_seen(manager, &previous).unwrap();
     assert_eq!(text(&seen, "/Status/State"), "down", "{seen}");
     manager
-        .swarmr(&["node", "rm", &former])
+        .swarmr(&["node", "rm", &previous])
         .unwrap()
         .ok()
         .unwrap();
@@ -49,7 +50,7 @@ fn a_worker_that_leaves_is_down_at_once_and_may_be_removed_and_join_again() {
         .ok()
         .unwrap();
     worker.join(manager, &token).unwrap();
-    assert_ne!(id(worker).unwrap(), former);
+    assert_ne!(id(worker).unwrap(), previous);
     settled(&[manager], 2).unwrap();
 }
 
@@ -57,7 +58,7 @@ fn a_worker_that_leaves_is_down_at_once_and_may_be_removed_and_join_again() {
 fn leave_fails_outside_a_cluster() {
     let local = daemons(1).unwrap();
     command("leave", 4, &["not part of a swarm"])
-        .judge(&local[0])
+        .verify(&local[0])
         .unwrap();
     request(
         "POST",
@@ -66,7 +67,7 @@ fn leave_fails_outside_a_cluster() {
         503,
         &["not part of a swarm"],
     )
-    .judge(&local[0])
+    .verify(&local[0])
     .unwrap();
 }
 
@@ -76,23 +77,24 @@ fn manager_leaves_only_by_force_and_the_others_continue() {
     let leaving = leader(&local).unwrap();
     let rest: Vec<usize> = (0..3).filter(|place| *place != leaving).collect();
     let node = &local[leaving];
-    let former = id(node).unwrap();
+    let previous = id(node).unwrap();
     let says = ["manager", "--force", "demote"];
     refused(&node.swarmr(&["leave"]).unwrap(), 5, &says).unwrap();
     request("POST", "/swarm/leave", json!(null), 503, &says)
-        .judge(node)
+        .verify(node)
         .unwrap();
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
 
     node.swarmr(&["leave", "--force"]).unwrap().ok().unwrap();
     assert_eq!(local_state(node).unwrap(), "inactive");
-    let (first, second) = (&local[rest[0]], &local[rest[1]]);
+    let first = &local[rest[0]];
+    let second = &local[rest[1]];
     create_config(&second.api(), "after", "x").unwrap();
-    is_down(first, &former);
-    let seen = node_seen(first, &former).unwrap();
+    is_down(first, &previous);
+    let seen = node_seen(first, &previous).unwrap();
     assert_eq!(text(&seen, "/Spec/Role"), "worker", "{seen}");
     first
-        .swarmr(&["node", "rm", &former])
+        .swarmr(&["node", "rm", &previous])
         .unwrap()
         .ok()
         .unwrap();
@@ -128,7 +130,7 @@ fn a_node_is_removed_when_it_is_down_or_by_force() {
     let refuse = |node: &str, words: &[&str]| {
         refused(&manager.swarmr(&["node", "rm", node]).unwrap(), 4, words).unwrap();
         request("DELETE", format!("/nodes/{node}"), json!(null), 400, words)
-            .judge(manager)
+            .verify(manager)
             .unwrap();
     };
     refuse(&alive, &["not down", "--force"]);
@@ -147,7 +149,7 @@ fn a_node_is_removed_when_it_is_down_or_by_force() {
         .unwrap();
     assert_eq!(nodes(manager).unwrap().len(), 1);
     command("node rm nobody", 3, &["nobody", "not found"])
-        .judge(manager)
+        .verify(manager)
         .unwrap();
 
     // Neither is readmitted with its old certificate, but both can join again.
@@ -172,17 +174,17 @@ fn a_removed_manager_is_no_manager_any_more() {
     let local: Local = cluster(3, 3).unwrap();
     let removed = (leader(&local).unwrap() + 1) % 3;
     let rest = others(&local, removed);
-    let former = id(&local[removed]).unwrap();
+    let previous = id(&local[removed]).unwrap();
     local[removed].kill().unwrap();
-    is_down(rest[0], &former);
+    is_down(rest[0], &previous);
     refused(
-        &rest[0].swarmr(&["node", "rm", &former]).unwrap(),
+        &rest[0].swarmr(&["node", "rm", &previous]).unwrap(),
         4,
         &["manager", "demote"],
     )
     .unwrap();
     rest[0]
-        .swarmr(&["node", "rm", "--force", &former])
+        .swarmr(&["node", "rm", "--force", &previous])
         .unwrap()
         .ok()
         .unwrap();

@@ -117,7 +117,8 @@ const COUNTS: [Limit; 4] = [
 fn create(api: &Api, limit: &Limit, name: &str, amount: usize) -> Reply {
     let mut object = (limit.build)(amount);
     object["Name"] = name.into();
-    let (path, body) = (format!("/{}/create", limit.kind), object.to_string());
+    let path = format!("/{}/create", limit.kind);
+    let body = object.to_string();
     api.send("POST", &path, "application/json", body.as_bytes())
         .unwrap()
 }
@@ -165,7 +166,8 @@ fn objects_at_each_limit_are_processed_and_those_beyond_it_are_refused() {
     let (mut random, seed) = Random::seeded().unwrap();
     println!("SWARMR_TEST_SEED={seed}");
     let local = daemons(2).unwrap();
-    let (first, second) = (&local[0], &local[1]);
+    let first = &local[0];
+    let second = &local[1];
     first.init().unwrap();
     settled(&[first], 1).unwrap();
     let api = first.api().within(SOON);
@@ -178,9 +180,10 @@ fn objects_at_each_limit_are_processed_and_those_beyond_it_are_refused() {
     let mut created = Vec::new();
     for (number, (limit, is_size)) in limits.enumerate() {
         let name = format!("object{number}");
-        let most = match is_size {
-            true => largest_padding(&api, limit, &name),
-            false => limit.most,
+        let most = if is_size {
+            largest_padding(&api, limit, &name)
+        } else {
+            limit.most
         };
         for beyond in [1, 2 + random.below(50)] {
             refusal(&api, limit, &name, most + beyond);
@@ -226,7 +229,8 @@ fn hello(node: &LocalNode, hostname_bytes: usize) -> ToManager {
 #[test]
 fn an_oversized_message_ends_the_session_and_an_unusable_one_raises_an_alert() {
     let local = cluster(1, 2).unwrap();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     worker.kill().unwrap();
     let visitor = Visitor::disguised_as(worker).unwrap();
 
@@ -262,7 +266,8 @@ fn an_oversized_message_ends_the_session_and_an_unusable_one_raises_an_alert() {
 #[test]
 fn an_audit_log_that_cannot_be_written_is_reported_until_it_can() {
     let local = cluster(1, 1).unwrap();
-    let (node, folder) = (&local[0], local[0].state_dir().join("audit"));
+    let node = &local[0];
+    let folder = local[0].state_dir().join("audit");
     let is_reported = |expected: bool| {
         eventually("the status follows the audit log", SOON, || {
             let warnings = node.api().get("/swarmr/v1/status")?["warnings"].to_string();
@@ -287,7 +292,8 @@ fn an_audit_log_that_cannot_be_written_is_reported_until_it_can() {
 #[ignore = "any busy host has elections: scripts/nightly"]
 fn a_worker_that_sends_the_largest_messages_does_not_unseat_the_leader() {
     let local = cluster(3, 4).unwrap();
-    let (leading, worker) = (&local[leader(&local).unwrap()], &local[3]);
+    let leading = &local[leader(&local).unwrap()];
+    let worker = &local[3];
     let term = || {
         let metrics = leading
             .api()

@@ -34,7 +34,8 @@ fn holding(folder: &Path, wanted: &[Vec<u8>]) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {
         let entry = entry.unwrap();
-        let (path, name) = (entry.path(), entry.file_name());
+        let path = entry.path();
+        let name = entry.file_name();
         if NOT_OURS.iter().any(|other| name == *other) {
             continue;
         }
@@ -80,9 +81,9 @@ fn told(program: &str, node: &LocalNode, words: &str, input: &str) -> (bool, Str
     // A client that fails before reading closes the pipe.
     let _ = client.stdin.take().unwrap().write_all(input.as_bytes());
     let output = client.wait_with_output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said).into_owned();
-    (output.status.success(), said)
+    let text = [output.stdout, output.stderr].concat();
+    let text = String::from_utf8_lossy(&text).into_owned();
+    (output.status.success(), text)
 }
 
 fn swarmr(node: &LocalNode, words: &str, input: &str) -> (bool, String) {
@@ -96,14 +97,17 @@ fn restart(node: &LocalNode, state: &str) {
 }
 
 fn unlock(node: &LocalNode, key: &str) {
-    let (unlocked, said) = swarmr(node, "unlock", &format!("{key}\n"));
-    assert!(unlocked, "{said}");
+    let (unlocked, output) = swarmr(node, "unlock", &format!("{key}\n"));
+    assert!(unlocked, "{output}");
     assert_eq!(local_state(node).unwrap(), "active");
 }
 
 fn refuses(node: &LocalNode, key: &str) {
-    let (unlocked, said) = swarmr(node, "unlock", key);
-    assert!(!unlocked && said.contains("invalid key provided"), "{said}");
+    let (unlocked, output) = swarmr(node, "unlock", key);
+    assert!(
+        !unlocked && output.contains("invalid key provided"),
+        "{output}"
+    );
     assert_eq!(local_state(node).unwrap(), "locked");
 }
 
@@ -145,7 +149,9 @@ fn is_all_there(node: &LocalNode, tasks: &[Value]) {
 #[test]
 fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
     let local = daemons(3).unwrap();
-    let (first, second, third) = (&local[0], &local[1], &local[2]);
+    let first = &local[0];
+    let second = &local[1];
+    let third = &local[2];
     first.init().unwrap();
     entrust(first);
     let tasks = converged(first, "web", 2).unwrap();
@@ -153,11 +159,11 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
     restart(first, "active");
     is_all_there(first, &tasks);
 
-    let said = run(first, "update --autolock");
+    let output = run(first, "update --autolock");
     let key = run(first, "unlock-key -q").trim().to_owned();
     assert!(
-        key.starts_with("SWMKEY-1-") && said.contains(&key),
-        "{said}"
+        key.starts_with("SWMKEY-1-") && output.contains(&key),
+        "{output}"
     );
     let engine = containers(first).unwrap();
     restart(first, "locked");
@@ -169,19 +175,22 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
             .text()
             .contains("Swarm is encrypted and needs to be unlocked")
     );
-    let (left, said) = swarmr(first, "leave", "");
+    let (left, output) = swarmr(first, "leave", "");
     assert!(
-        !left && said.contains("Swarm is encrypted and locked"),
-        "{said}"
+        !left && output.contains("Swarm is encrypted and locked"),
+        "{output}"
     );
-    let (_, said) = swarmr(first, "status", "");
-    assert!(said.contains("swarmr unlock"), "{said}");
+    let (_, output) = swarmr(first, "status", "");
+    assert!(output.contains("swarmr unlock"), "{output}");
     refuses(
         first,
         "SWMKEY-1-7c37Cc8654o6p38HnroywCi19pllOnGtbdZEgtKxZu8",
     );
-    let (unlocked, said) = swarmr(first, "unlock", "let-me-in");
-    assert!(!unlocked && said.contains("expected the prefix"), "{said}");
+    let (unlocked, output) = swarmr(first, "unlock", "let-me-in");
+    assert!(
+        !unlocked && output.contains("expected the prefix"),
+        "{output}"
+    );
     assert_eq!(
         containers(first).unwrap(),
         engine,
@@ -208,11 +217,11 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
         eventually("the manager takes the new key", SOON, || {
             node.kill()?;
             node.start()?;
-            let (unlocked, said) = swarmr(node, "unlock", &rotated);
+            let (unlocked, output) = swarmr(node, "unlock", &rotated);
             if !unlocked {
                 swarmr(node, "unlock", &key);
             }
-            anyhow::ensure!(unlocked, "{said}");
+            anyhow::ensure!(unlocked, "{output}");
             Ok(())
         })
         .unwrap();
@@ -225,8 +234,11 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
     settled(&[first, second, third], 3).unwrap();
 
     run(first, "update --autolock=false");
-    let (shown, said) = swarmr(first, "unlock-key", "");
-    assert!(!shown && said.contains("no unlock key is set"), "{said}");
+    let (shown, output) = swarmr(first, "unlock-key", "");
+    assert!(
+        !shown && output.contains("no unlock key is set"),
+        "{output}"
+    );
     restart(first, "active");
     is_all_there(first, &tasks);
 }
@@ -236,19 +248,20 @@ fn dockers_client_locks_and_unlocks_managers() {
     for docker in crate::api::docker_clients() {
         let docker = docker.to_str().unwrap();
         let local = daemons(1).unwrap();
-        let (node, address) = (&local[0], local[0].address());
+        let node = &local[0];
+        let address = local[0].address();
         let ask = |words: &str, input: &str| told(docker, node, words, input);
         let done = |words: &str, input: &str| {
-            let (is_done, said) = ask(words, input);
-            assert!(is_done, "{docker} {words}: {said}");
-            said
+            let (is_done, output) = ask(words, input);
+            assert!(is_done, "{docker} {words}: {output}");
+            output
         };
         let addresses = format!("--advertise-addr {address} --listen-addr {address}");
-        let said = done(&format!("swarm init --autolock {addresses}"), "");
+        let output = done(&format!("swarm init --autolock {addresses}"), "");
         let key = done("swarm unlock-key -q", "").trim().to_owned();
         assert!(
-            key.starts_with("SWMKEY-1-") && said.contains(&key),
-            "{said}"
+            key.starts_with("SWMKEY-1-") && output.contains(&key),
+            "{output}"
         );
         assert!(ask("swarm unlock", &key).1.contains("swarm is not locked"));
         restart(node, "locked");
@@ -257,12 +270,15 @@ fn dockers_client_locks_and_unlocks_managers() {
         done("swarm unlock", &format!("{key}\n"));
         assert!(done("node ls", "").contains("Leader"));
 
-        let said = done("swarm unlock-key --rotate", "");
-        assert!(said.contains("rotated") && !said.contains(&key), "{said}");
+        let output = done("swarm unlock-key --rotate", "");
+        assert!(
+            output.contains("rotated") && !output.contains(&key),
+            "{output}"
+        );
         done("swarm update --autolock=false", "");
         restart(node, "active");
-        let said = done("swarm update --autolock=true", "");
-        assert!(said.contains("SWMKEY-1-"), "{said}");
+        let output = done("swarm update --autolock=true", "");
+        assert!(output.contains("SWMKEY-1-"), "{output}");
         restart(node, "locked");
         done("swarm leave --force", "");
         assert_eq!(standing(node).unwrap()["LocalNodeState"], "inactive");

@@ -86,7 +86,8 @@ fn while_most_managers_disks_are_nearly_full_only_what_can_wait_waits() {
     let setup = Setup::swarmr(4, env!("CARGO_BIN_EXE_swarmr"));
     let hosts = Hosts::new(&setup).unwrap();
     form(&hosts).unwrap();
-    let (node, worker) = (&hosts[0], &hosts[MANAGERS]);
+    let node = &hosts[0];
+    let worker = &hosts[MANAGERS];
     let api = node.swarmr_api().unwrap().within(BOUNDED);
     run(node, "service create -d --name web --replicas 4 web:1").unwrap();
     run(node, "service create -d --name old web:1").unwrap();
@@ -95,7 +96,8 @@ fn while_most_managers_disks_are_nearly_full_only_what_can_wait_waits() {
     api.create_config("two-can-write").unwrap();
     let crowded = crowd_leader(&hosts).unwrap();
     status_says(node, "too many managers").unwrap();
-    let (path, body) = ("/configs/create", config_body("refused"));
+    let path = "/configs/create";
+    let body = config_body("refused");
     let refused = api.send("POST", path, "application/json", &body).unwrap();
     assert_eq!(refused.status, 503, "{}", refused.text());
     assert!(
@@ -150,7 +152,8 @@ fn removed_configs_give_their_disk_space_back() {
 #[test]
 fn distant_managers_lengthen_their_election_timeout_and_elect_after_a_restart() {
     let hosts = Hosts::new(&Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
-    let (first, second) = (&hosts[0], &hosts[1]);
+    let first = &hosts[0];
+    let second = &hosts[1];
     let start = || {
         first.start_daemon_alone(&[]).unwrap();
         let flags = ["--min-election-timeout=5s"];

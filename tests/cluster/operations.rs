@@ -49,8 +49,11 @@ fn the_same_key_through_two_managers_makes_one_object_also_after_a_restart() {
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     assert_eq!(write(&local[led], KEY, "once").unwrap(), (201, made));
     assert_eq!(config_names(&local[0]).unwrap(), ["once".to_owned()].into());
-    let told = run(rest[0], &format!("op {KEY}"));
-    assert!(told.starts_with("done: config create once at "), "{told}");
+    let output = run(rest[0], &format!("op {KEY}"));
+    assert!(
+        output.starts_with("done: config create once at "),
+        "{output}"
+    );
 }
 
 #[test]
@@ -75,7 +78,8 @@ fn operation_id_gives_the_outcome_after_the_leader_dies() {
     for round in 0..4 {
         let led = leader(&local).unwrap();
         let rest = others(&local, led);
-        let (key, name) = (format!("key-{round}"), format!("lost-{round}"));
+        let key = format!("key-{round}");
+        let name = format!("lost-{round}");
         let answered = thread::scope(|scope| {
             let sent = scope.spawn(|| write(&local[led], &key, &name));
             // Kill the leader before, during or after the write.
@@ -128,16 +132,16 @@ fn audit_log_is_on_every_manager_and_reveals_tampering() {
     assert!(run(node, "audit --verify").starts_with("Records 1 to 4 are intact"));
     let whole = fs::read_to_string(&path).unwrap();
     assert!(!whole.contains("secret thing"));
-    let judge = |text: String, found: &str| {
+    let verify = |text: String, found: &str| {
         fs::write(&path, text).unwrap();
         let output = node.swarmr(&["audit", "--verify"]).unwrap();
         assert_eq!(output.code, Some(1), "{output}");
         assert!(output.stderr.contains(found), "{output}");
     };
     let changed = whole.replace("\"third\"", "\"other\"");
-    judge(changed, "record 3 was modified");
+    verify(changed, "record 3 was modified");
     let fewer = whole.lines().filter(|line| !line.contains("\"third\""));
-    judge(
+    verify(
         fewer.map(|line| format!("{line}\n")).collect(),
         "record 3 is missing",
     );

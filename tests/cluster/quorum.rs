@@ -11,7 +11,7 @@ use super::look::{
     BOUNDED, cluster, config, config_names, create_config, create_config_soon, leader, settled,
     standing, text,
 };
-use super::refusal::{command, judge_all, request};
+use super::refusal::{command, request, verify_all};
 
 /// Runs `work` on all items concurrently.
 fn at_once<T: Sync>(all: &[T], work: impl Fn(&T) -> Result<()> + Sync) -> Vec<Result<()>> {
@@ -70,7 +70,7 @@ fn without_a_quorum_reads_and_writes_fail_in_bounded_time() {
     // Send all requests concurrently, right after the loss.
     thread::scope(|scope| {
         scope.spawn(|| is_not_written(node, "lost"));
-        judge_all(at_once(&requests, |request| request.judge(node))).unwrap();
+        verify_all(at_once(&requests, |request| request.verify(node))).unwrap();
     });
     // At this point the manager knows who is missing, and that requests have no effect.
     let late = [
@@ -89,7 +89,7 @@ fn without_a_quorum_reads_and_writes_fail_in_bounded_time() {
             &["recover"],
         ),
     ];
-    judge_all(late.iter().map(|request| request.judge(node))).unwrap();
+    verify_all(late.iter().map(|request| request.verify(node))).unwrap();
     let report = node.api().get("/swarmr/v1/status").unwrap().to_string();
     assert!(report.contains("is unreachable since 20"), "{report}");
     let known = node.swarmr(&["--stale", "config", "ls"]).unwrap();
@@ -108,7 +108,7 @@ fn without_a_quorum_reads_and_writes_fail_in_bounded_time() {
         "service create -d web:1",
     ]
     .map(|words| command(words, 6, &says));
-    judge_all(at_once(&commands, |command| command.judge(node))).unwrap();
+    verify_all(at_once(&commands, |command| command.verify(node))).unwrap();
 
     // Requests that need no quorum still work.
     let api = node.api().within(BOUNDED);

@@ -15,7 +15,8 @@ const WRITES: usize = 60;
 fn write_through_one_manager_is_visible_through_all() {
     let local = cluster(3, 3).unwrap();
     for number in 0..WRITES {
-        let (writer, name) = (number % 3, format!("c{number}"));
+        let writer = number % 3;
+        let name = format!("c{number}");
         let id = create_config(&local[writer].api().within(BOUNDED), &name, "x").unwrap();
         for reader in 0..3 {
             let api = local[reader].api().within(BOUNDED);
@@ -33,7 +34,8 @@ fn readers_beside_writers_never_go_back_in_time() {
     let acknowledged = AtomicUsize::new(0);
     thread::scope(|scope| {
         for reader in 0..3 {
-            let (local, acknowledged) = (&local, &acknowledged);
+            let local = &local;
+            let acknowledged = &acknowledged;
             scope.spawn(move || {
                 let api = local[reader].api().within(BOUNDED);
                 let mut seen = 0;
@@ -106,7 +108,8 @@ fn of_two_updates_that_read_the_same_version_one_wins() {
 #[test]
 fn a_long_list_is_written_by_the_threads_of_the_api() {
     let local = cluster(1, 1).unwrap();
-    let (node, data) = (&local[0], "x".repeat(400_000));
+    let node = &local[0];
+    let data = "x".repeat(400_000);
     for number in 0..5 {
         create_config(&node.api(), &format!("c{number}"), &data).unwrap();
     }

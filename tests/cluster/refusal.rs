@@ -59,10 +59,10 @@ pub(crate) fn mistake<'a>(
 }
 
 impl Mistake<'_> {
-    pub(crate) fn judge(&self, node: &LocalNode) -> Result<()> {
-        let command = self.command.as_ref().map(|it| it.judge(node));
-        let request = self.request.as_ref().map(|it| it.judge(node));
-        judge_all(command.into_iter().chain(request)).with_context(|| self.what.to_owned())
+    pub(crate) fn verify(&self, node: &LocalNode) -> Result<()> {
+        let command = self.command.as_ref().map(|it| it.verify(node));
+        let request = self.request.as_ref().map(|it| it.verify(node));
+        verify_all(command.into_iter().chain(request)).with_context(|| self.what.to_owned())
     }
 }
 
@@ -83,14 +83,14 @@ pub(crate) fn request<'a>(
 }
 
 impl BadCommand<'_> {
-    pub(crate) fn judge(&self, node: &LocalNode) -> Result<()> {
+    pub(crate) fn verify(&self, node: &LocalNode) -> Result<()> {
         let output = node.swarmr(&self.words)?;
         refused(&output, self.code, self.says)
     }
 }
 
 impl BadRequest<'_> {
-    pub(crate) fn judge(&self, node: &LocalNode) -> Result<()> {
+    pub(crate) fn verify(&self, node: &LocalNode) -> Result<()> {
         // `null` means no body.
         let body = match &self.body {
             Value::Null => String::new(),
@@ -100,10 +100,10 @@ impl BadRequest<'_> {
         let api = node.api().within(BOUNDED);
         let reply = api.send(self.method, &self.path, "application/json", body.as_bytes())?;
         let what = format!("{} {} {body:.300}", self.method, self.path);
-        let said = reply.text();
+        let output = reply.text();
         ensure!(
             reply.status == self.status,
-            "{what}: status {}, not {}: {said}",
+            "{what}: status {}, not {}: {output}",
             reply.status,
             self.status
         );
@@ -130,7 +130,7 @@ pub(crate) fn refused(output: &Output, code: i32, says: &[&str]) -> Result<()> {
 }
 
 /// Collects all results and reports every failure.
-pub(crate) fn judge_all(verdicts: impl IntoIterator<Item = Result<()>>) -> Result<()> {
+pub(crate) fn verify_all(verdicts: impl IntoIterator<Item = Result<()>>) -> Result<()> {
     let wrong: Vec<String> = verdicts
         .into_iter()
         .filter_map(Result::err)

@@ -8,21 +8,22 @@ use testhosts::eventually;
 use super::look::{SOON, daemons};
 
 /// Runs `swarmr` against `address` with the client certificate in `folder`.
-fn from_elsewhere(folder: &str, address: &str, words: &[&str]) -> Result<String> {
+fn as_remote_client(folder: &str, address: &str, words: &[&str]) -> Result<String> {
     let output = Command::new(env!("CARGO_BIN_EXE_swarmr"))
         .args(["-H", &format!("tcp://{address}")])
         .args(words)
         .env("DOCKER_CERT_PATH", folder)
         .output()?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{address}: {said}");
+    let text = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{address}: {text}");
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 #[test]
 fn every_manager_lets_a_client_in_and_locks_it_out() {
     let local = daemons(2).unwrap();
-    let (first, second) = (&local[0], &local[1]);
+    let first = &local[0];
+    let second = &local[1];
     first.init().unwrap();
     // All managers of a cluster listen on the same port, so each needs its own address.
     let port = second.address().rsplit_once(':').unwrap().1.to_owned();
@@ -65,11 +66,11 @@ fn every_manager_lets_a_client_in_and_locks_it_out() {
     let managers = [format!("127.0.0.1:{port}"), own];
     for address in &managers {
         eventually("a manager answers", SOON, || {
-            from_elsewhere(folder, address, &["node", "ls"])
+            as_remote_client(folder, address, &["node", "ls"])
         })
         .with_context(|| local.logs())
         .unwrap();
-        let denied = from_elsewhere(folder, address, &["swarm", "update", "--api-port", "0"]);
+        let denied = as_remote_client(folder, address, &["swarm", "update", "--api-port", "0"]);
         assert!(format!("{:#}", denied.unwrap_err()).contains("needs the role admin"));
     }
     let log = first.log(200);
@@ -81,7 +82,7 @@ fn every_manager_lets_a_client_in_and_locks_it_out() {
         .ok()
         .unwrap();
     for address in &managers {
-        let denied = from_elsewhere(folder, address, &["node", "ls"]);
+        let denied = as_remote_client(folder, address, &["node", "ls"]);
         assert!(format!("{:#}", denied.unwrap_err()).contains("no longer valid"));
     }
     first

@@ -26,32 +26,34 @@ fn containers_on(node: &str, tasks: &[Value]) -> BTreeMap<String, String> {
 #[test]
 fn one_manager_recovers_alone_and_the_others_rejoin() {
     let local = cluster(3, 4).unwrap();
-    let (survivor, worker) = (&local[0], &local[3]);
+    let survivor = &local[0];
+    let worker = &local[3];
     run(survivor, "service create -d --name web --replicas 8 web:1");
     let before = converged(survivor, "web", 8).unwrap();
     create_config(&survivor.api(), "before", "x").unwrap();
     let with_quorum = command("recover --yes", 5, &["have a quorum", "node demote"]);
-    with_quorum.judge(survivor).unwrap();
+    with_quorum.verify(survivor).unwrap();
     for place in [1, 2] {
         local[place].kill().unwrap();
     }
     let without = ["would continue without", "127.0.0.1", "recover --yes"];
     eventually("the lost quorum is reported", SOON, || {
-        command("recover", 6, &without).judge(survivor)
+        command("recover", 6, &without).verify(survivor)
     })
     .unwrap();
     let on_worker = command("recover --yes", 1, &["this node is a worker"]);
-    on_worker.judge(worker).unwrap();
+    on_worker.verify(worker).unwrap();
 
-    let said = run(survivor, "recover --yes");
-    assert!(said.contains("only manager"), "{said}");
+    let output = run(survivor, "recover --yes");
+    assert!(output.contains("only manager"), "{output}");
     create_config(&survivor.api(), "alone", "x").unwrap();
     let names = config_names(survivor).unwrap();
     assert!(names.contains("before"), "{names:?}");
     let after = converged(survivor, "web", 8).unwrap();
     for node in [survivor, worker] {
         let node = id(node).unwrap();
-        let (was, is) = (containers_on(&node, &before), containers_on(&node, &after));
+        let was = containers_on(&node, &before);
+        let is = containers_on(&node, &after);
         assert!(!was.is_empty());
         let stayed = was.iter().all(|(task, at)| is.get(task) == Some(at));
         assert!(
@@ -94,18 +96,18 @@ fn a_forced_new_cluster_applies_its_options_or_refuses_them() {
     ] {
         let words = format!("init --force-new-cluster {option} {value}");
         command(&words, 1, &["cannot change", option, value])
-            .judge(node)
+            .verify(node)
             .unwrap();
     }
     let options = "--autolock --task-history-limit 0 --availability pause";
-    let said = run(
+    let output = run(
         node,
         &format!(
             "init --force-new-cluster --advertise-addr {} {options}",
             node.address()
         ),
     );
-    assert!(said.contains("SWMKEY-"), "{said}");
+    assert!(output.contains("SWMKEY-"), "{output}");
     let spec = &node.api().get("/swarm").unwrap()["Spec"];
     assert_eq!(spec["EncryptionConfig"]["AutoLockManagers"], true);
     assert_eq!(spec["Orchestration"]["TaskHistoryRetentionLimit"], 0);
@@ -122,7 +124,8 @@ fn a_forced_new_cluster_applies_its_options_or_refuses_them() {
 #[test]
 fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
     let local = cluster(1, 2).unwrap();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     let was = id(manager).unwrap();
     run(manager, "service create -d --name web --replicas 4 web:1");
     let before = converged(manager, "web", 4).unwrap();
@@ -130,7 +133,9 @@ fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
 
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
-    let (file, key, other) = (path("backup"), path("key"), path("other"));
+    let file = path("backup");
+    let key = path("key");
+    let other = path("other");
     fs::write(&key, run(manager, "backup key")).unwrap();
     fs::write(&other, run(manager, "backup key")).unwrap();
     let made = run(manager, &format!("backup create --key-file {key} {file}"));
@@ -139,13 +144,13 @@ fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
     let canary = b"canary-in-a-config";
     assert!(!bytes.windows(canary.len()).any(|part| part == canary));
     let again = format!("backup create --key-file {key} {file}");
-    command(&again, 1, &["exists"]).judge(manager).unwrap();
+    command(&again, 1, &["exists"]).verify(manager).unwrap();
     let wrong = format!("backup verify --key-file {other} {file}");
     let says = ["wrong backup key"];
-    command(&wrong, 1, &says).judge(manager).unwrap();
+    command(&wrong, 1, &says).verify(manager).unwrap();
     let restore = format!("restore --key-file {key} {file}");
     let says = ["part of a cluster", "leave --force"];
-    command(&restore, 4, &says).judge(manager).unwrap();
+    command(&restore, 4, &says).verify(manager).unwrap();
     create_config(&manager.api(), "later", "x").unwrap();
 
     manager.kill().unwrap();
@@ -161,10 +166,10 @@ fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
     let address = manager.address();
     let words = ["--advertise-addr", &address, "--listen-addr", &address];
     let words = [&["restore", "--key-file", &key, &file][..], &words].concat();
-    let said = manager.swarmr(&words).and_then(Output::ok).unwrap();
+    let output = manager.swarmr(&words).and_then(Output::ok).unwrap();
     assert!(
-        said.contains(&was),
-        "the node replaces its previous entry: {said}"
+        output.contains(&was),
+        "the node replaces its previous entry: {output}"
     );
 
     settled(&[manager], 2).unwrap();
@@ -173,7 +178,8 @@ fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
     let after = converged(manager, "web", 4).unwrap();
     for node in [manager, worker] {
         let node = id(node).unwrap();
-        let (was, is) = (containers_on(&node, &before), containers_on(&node, &after));
+        let was = containers_on(&node, &before);
+        let is = containers_on(&node, &after);
         assert_eq!(was, is, "the containers on {node} keep running");
     }
 }
@@ -186,7 +192,8 @@ fn a_running_daemon_that_lost_its_state_directory_restores_a_backup() {
     let before = converged(manager, "web", 2).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
-    let (file, key) = (path("backup"), path("key"));
+    let file = path("backup");
+    let key = path("key");
     fs::write(&key, run(manager, "backup key")).unwrap();
     run(manager, &format!("backup create --key-file {key} {file}"));
     create_config(&manager.api(), "later", "x").unwrap();
@@ -204,7 +211,8 @@ fn a_running_daemon_that_lost_its_state_directory_restores_a_backup() {
     );
     settled(&[manager], 1).unwrap();
     assert!(config_names(manager).unwrap().is_empty());
-    let (node, after) = (id(manager).unwrap(), converged(manager, "web", 2).unwrap());
+    let node = id(manager).unwrap();
+    let after = converged(manager, "web", 2).unwrap();
     assert_eq!(containers_on(&node, &before), containers_on(&node, &after));
 
     manager.kill().unwrap();
@@ -230,7 +238,7 @@ fn leadership_goes_to_whom_it_is_given() {
     let worker = id(&local[3]).unwrap();
     let refused = format!("node lead {worker}");
     let says = ["is not a manager", "promote"];
-    command(&refused, 1, &says).judge(&local[0]).unwrap();
+    command(&refused, 1, &says).verify(&local[0]).unwrap();
     let status = local[0].api().get("/swarmr/v1/status").unwrap();
     assert_eq!(status.get("has_quorum"), Some(&json!(true)), "{status}");
 }

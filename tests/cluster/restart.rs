@@ -104,10 +104,10 @@ fn a_cluster_whose_daemons_all_die_comes_back_as_it_was() {
     // existing ones.
     run(&local[2], "service scale -d web=8");
     let eight = converged(&local[0], "web", 8).unwrap();
-    let former = before["tasks"].as_object().unwrap();
+    let previous = before["tasks"].as_object().unwrap();
     let kept = eight
         .iter()
-        .filter(|task| former.contains_key(&text(task, "/ID")))
+        .filter(|task| previous.contains_key(&text(task, "/ID")))
         .count();
     assert_eq!(kept, 6);
     let made: u64 = local.iter().map(|node| ever_created(node).unwrap()).sum();
@@ -131,7 +131,8 @@ fn a_single_manager_comes_back_alone() {
 #[test]
 fn a_worker_that_restarts_while_no_manager_answers_keeps_what_it_runs() {
     let local = cluster(1, 2).unwrap();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     run(
         manager,
         "service create -d --name web --replicas 4 --constraint node.role==worker web:1",
@@ -164,7 +165,8 @@ fn node_timeout_follows_the_dispatcher_heartbeat() {
         ensure!(seen == state, "it is {seen}");
         Ok(())
     };
-    let (patient, usual) = (cluster(1, 2).unwrap(), cluster(1, 3).unwrap());
+    let patient = cluster(1, 2).unwrap();
+    let usual = cluster(1, 3).unwrap();
     run(&patient[0], "update --dispatcher-heartbeat 1h");
     let silent = kill(&patient[1]);
     // Use the other cluster as a clock: it declares two nodes down in sequence meanwhile.
@@ -217,5 +219,5 @@ fn uncreatable_state_directory_fails_with_advice() {
     let words = "daemon --engine fake --state-dir /sys/swarmr --socket /nonexistent-folder/x.sock";
     let says = ["/sys/swarmr", "run swarmr as root", "--state-dir"];
     let refused = super::refusal::command(words, 1, &says);
-    refused.judge(&local[0]).unwrap();
+    refused.verify(&local[0]).unwrap();
 }

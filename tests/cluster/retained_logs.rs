@@ -19,7 +19,8 @@ fn wait_for_lines(node: &LocalNode, command: &str, expected: &[&str]) -> Result<
 #[test]
 fn the_logs_of_a_removed_service_are_read_in_order_across_nodes() -> Result<()> {
     let local = cluster(1, 2)?;
-    let (manager, worker) = (&local[0], id(&local[1])?);
+    let manager = &local[0];
+    let worker = id(&local[1])?;
     run(manager, "update --task-history-limit 0 --daemon-timeout 5s");
     let options = "-q --no-resolve-image --update-monitor 1ms";
     let stack =

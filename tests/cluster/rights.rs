@@ -93,7 +93,8 @@ impl Thief {
     /// Returns the most harmful form of a request, or `None` if opening its protocol is the only
     /// check.
     fn call(&self, request: Request) -> Result<Option<ControlRequest>> {
-        let (level, force) = (ClusterVersion::NEWEST, true);
+        let level = ClusterVersion::NEWEST;
+        let force = true;
         let op = || {
             let id = self.victim;
             Box::new(Op::RemoveNode { id, force })
@@ -245,7 +246,9 @@ fn ids(tasks: &[Value]) -> BTreeSet<String> {
 #[test]
 fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
     let local = cluster(3, 5).unwrap();
-    let (manager, victim, stolen) = (&local[0], &local[3], &local[4]);
+    let manager = &local[0];
+    let victim = &local[3];
+    let stolen = &local[4];
     for name in ["word", "named"] {
         let secret = config(name, "canary-in-a-secret");
         manager.api().post("/secrets/create", &secret).unwrap();
@@ -343,7 +346,8 @@ fn gets_nothing_of_others(thief: &Thief, leading: &LocalNode) {
 fn demoted_manager_credentials_grant_only_worker_rights() {
     let local = cluster(3, 4).unwrap();
     let place = (leader(&local).unwrap() + 1) % 3;
-    let (demoted, worker) = (&local[place], &local[3]);
+    let demoted = &local[place];
+    let worker = &local[3];
     let rest = others(&local, place);
     let thief = Thief::of(demoted, worker).unwrap();
     let everybody = [rest[0], rest[1], worker];

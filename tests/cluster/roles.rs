@@ -46,12 +46,12 @@ fn a_promoted_worker_has_the_state_and_serves_it() {
     local[0].kill().unwrap();
     create_config_soon(&local[1], "without").unwrap();
     assert!(has_config(&local[2], "without"));
-    let said = local[1]
+    let output = local[1]
         .swarmr(&["node", "promote", &ids[1]])
         .unwrap()
         .ok()
         .unwrap();
-    assert!(said.contains("already a manager"), "{said}");
+    assert!(output.contains("already a manager"), "{output}");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_demoted_manager_is_a_worker_and_may_be_promoted_again() {
     becomes(node, false);
     settled(&rest, 3).unwrap();
     command("node ls", 4, &["not a swarm manager"])
-        .judge(node)
+        .verify(node)
         .unwrap();
     create_config(&rest[1].api(), "meanwhile", "x").unwrap();
 
@@ -207,7 +207,7 @@ fn the_last_manager_cannot_be_demoted() {
     let body = json!({"Role": "worker", "Availability": "active"});
     let path = format!("/nodes/{node_id}/update?version={version}");
     request("POST", path, body, 400, &says)
-        .judge(manager)
+        .verify(manager)
         .unwrap();
     assert_eq!(
         text(&node_seen(manager, &node_id).unwrap(), "/Spec/Role"),
@@ -235,7 +235,7 @@ fn an_update_of_a_node_that_read_an_old_version_is_refused() {
     let path = format!("/nodes/{node_id}/update?version={version}");
     let says = ["out of sequence", &version.to_string(), "retry"];
     request("POST", path, body, 409, &says)
-        .judge(manager)
+        .verify(manager)
         .unwrap();
     let seen = node_seen(manager, &node_id).unwrap();
     assert_eq!(text(&seen, "/Spec/Availability"), "active");

@@ -33,7 +33,8 @@ fn fewest_running<T>(node: &LocalNode, work: impl FnOnce() -> T) -> (usize, T) {
     let over = AtomicBool::new(false);
     thread::scope(|scope| {
         let watching = scope.spawn(|| -> Result<usize> {
-            let (mut fewest, api) = (usize::MAX, node.api().within(BOUNDED));
+            let mut fewest = usize::MAX;
+            let api = node.api().within(BOUNDED);
             while !over.load(Ordering::Relaxed) {
                 fewest = fewest.min(running(&api, "web")?.len());
             }
@@ -224,7 +225,7 @@ fn a_rollback_by_hand_changes_places_with_the_spec_it_leaves() {
     );
     converged(node, "web", 2).unwrap();
     super::refusal::command("service rollback -q web", 1, &["web", "previous"])
-        .judge(node)
+        .verify(node)
         .unwrap();
     run(node, "service update -q --image web:2 web");
     for to in ["web:1", "web:2"] {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
 use super::look::{SOON, cluster, list, run, text};
-use super::refusal::{judge_all, request};
+use super::refusal::{request, verify_all};
 
 fn service(name: &str, routes: Value) -> Value {
     let template = json!({"ContainerSpec": {"Image": "web:1"}});
@@ -24,9 +24,10 @@ fn routes(node: &LocalNode) -> Result<Vec<String>> {
 #[test]
 fn routes_from_fields_and_labels_get_backends_and_certificates() -> Result<()> {
     let local = cluster(1, 1)?;
-    let (node, api) = (&local[0], local[0].api());
+    let node = &local[0];
+    let api = local[0].api();
     let ca = "/swarmr/v1/routes/ca";
-    request("GET", ca, Value::Null, 404, &["no CA"]).judge(node)?;
+    request("GET", ca, Value::Null, 404, &["no CA"]).verify(node)?;
     // Keys are case-insensitive, and null means absent.
     let route = json!({"host": "shop.test", "port": 8080, "REDIRECT": true, "weight": null});
     api.post("/services/create", &service("web", json!([route])))?;
@@ -72,7 +73,8 @@ fn routes_from_fields_and_labels_get_backends_and_certificates() -> Result<()> {
 #[test]
 fn conflicts_are_refused_by_writes_and_dry_runs() -> Result<()> {
     let local = cluster(1, 1)?;
-    let (node, api) = (&local[0], local[0].api());
+    let node = &local[0];
+    let api = local[0].api();
     let web = service("web", json!([{"Host": "shop.test", "Port": 80}]));
     api.post("/services/create", &web)?;
     api.post("/secrets/create", &json!({"Name": "junk", "Data": "YQ=="}))?;
@@ -108,8 +110,8 @@ fn conflicts_are_refused_by_writes_and_dry_runs() -> Result<()> {
         ),
     ];
     for path in ["/services/create", "/swarmr/v1/services/plan"] {
-        judge_all(table.iter().map(|(spec, status, says)| {
-            request("POST", path, spec.clone(), *status, says).judge(node)
+        verify_all(table.iter().map(|(spec, status, says)| {
+            request("POST", path, spec.clone(), *status, says).verify(node)
         }))?;
     }
     assert_eq!(routes(node)?, ["http://shop.test=web"]);
@@ -131,7 +133,8 @@ fn deploy(node: &LocalNode, folder: &Path, services: &[(&str, &str)], rest: &str
 #[test]
 fn stack_deploy_moves_and_swaps_hosts() -> Result<()> {
     let local = cluster(1, 1)?;
-    let (node, folder) = (&local[0], tempfile::tempdir()?);
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
     let deploy = |services: &[(&str, &str)]| deploy(node, folder.path(), services, "");
     deploy(&[("a", "one.test=80"), ("b", "two.test=80")]);
 
@@ -154,7 +157,8 @@ fn stack_deploy_moves_and_swaps_hosts() -> Result<()> {
 #[test]
 fn stack_deploy_follows_and_keeps_the_secrets_of_routes() -> Result<()> {
     let local = cluster(1, 1)?;
-    let (node, folder) = (&local[0], tempfile::tempdir()?);
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
     // A well-formed bcrypt hash with an all-zero salt and digest.
     let hash = format!("$2y$05${}", ".".repeat(53));
     let routed = [("a", "one.test=80,basic-auth=logins")];
@@ -171,13 +175,14 @@ fn stack_deploy_follows_and_keeps_the_secrets_of_routes() -> Result<()> {
     names.sort();
     assert_eq!(names, ["s_logins", "s_logins.2"]);
     let says = &["in use", "s_a"];
-    request("DELETE", "/secrets/s_logins.2", Value::Null, 400, says).judge(node)
+    request("DELETE", "/secrets/s_logins.2", Value::Null, 400, says).verify(node)
 }
 
 #[test]
 fn certificates_are_replaced_on_demand_and_by_an_emergency_rotation() -> Result<()> {
     let local = cluster(1, 1)?;
-    let (node, api) = (&local[0], local[0].api());
+    let node = &local[0];
+    let api = local[0].api();
     run(
         node,
         "service create -d --name web --route shop.test=80,tls=auto web:1",
@@ -197,7 +202,7 @@ fn certificates_are_replaced_on_demand_and_by_an_emergency_rotation() -> Result<
     assert!(renewal_time()? > first);
     assert_eq!(run(node, "route ca"), root);
     let unknown = "/swarmr/v1/routes/other.test/renew";
-    request("POST", unknown, Value::Null, 404, &["other.test"]).judge(node)?;
+    request("POST", unknown, Value::Null, 404, &["other.test"]).verify(node)?;
 
     run(node, "ca --rotate --emergency --yes");
     eventually("the routes have a new CA", SOON, || {

@@ -47,9 +47,11 @@ fn ids(tasks: &[Value]) -> BTreeSet<String> {
 /// Reboots a host. Checks that its tasks move before it stops, and that none runs twice after it
 /// returns.
 fn restart(local: &Local, place: usize) -> Result<()> {
-    let (node, by) = (&local[place], &local[(place + 1) % MANAGERS]);
+    let node = &local[place];
+    let by = &local[(place + 1) % MANAGERS];
     systemd_says(node, JOB)?;
-    let (id, pinned) = (id(node)?, format!("pinned{place}"));
+    let id = id(node)?;
+    let pinned = format!("pinned{place}");
     run(
         by,
         &format!("service create -d --name {pinned} --constraint node.id=={id} web:1"),
@@ -98,7 +100,8 @@ fn a_machine_that_is_restarted_hands_on_its_tasks_first() {
 #[test]
 fn containers_keep_running_when_only_the_daemon_exits() {
     let local = cluster(1, 2).unwrap();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     systemd_says(worker, "").unwrap();
     run(manager, "service create -d --name web --replicas 4 web:1");
     converged(manager, "web", 4).unwrap();

@@ -35,7 +35,8 @@ fn write_many(node: &LocalNode) {
 #[test]
 fn a_manager_that_comes_late_or_back_has_everything() {
     let local = cluster(3, 4).unwrap();
-    let (away, late) = (&local[2], &local[3]);
+    let away = &local[2];
+    let late = &local[3];
     let all = [&local[0], &local[1], away, late];
     run(&local[0], "service create -d --name web --replicas 4 web:1");
     let tasks = |node: &LocalNode| -> BTreeSet<String> {

@@ -181,13 +181,13 @@ fn dockers_own_client_deploys_and_removes_stacks() {
                 .env("PATH", "/usr/bin:/bin")
                 .output()
                 .unwrap();
-            let said = String::from_utf8_lossy(&output.stdout).into_owned();
+            let text = String::from_utf8_lossy(&output.stdout).into_owned();
             assert!(
                 output.status.success(),
-                "{words}: {said}{}",
+                "{words}: {text}{}",
                 String::from_utf8_lossy(&output.stderr)
             );
-            said
+            text
         };
         docker("stack deploy -c compose.yml --resolve-image never shop");
         converged(node, "shop_web", 2).unwrap();

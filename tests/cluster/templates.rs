@@ -80,7 +80,8 @@ fn formats_print_as_in_dockers_client() {
         docker
             .arg(format!("--host=unix://{}", node.socket().display()))
             .args(&words);
-        let (theirs, ours) = (docker.output().unwrap(), node.swarmr(&words).unwrap());
+        let theirs = docker.output().unwrap();
+        let ours = node.swarmr(&words).unwrap();
         assert_eq!(
             (ours.succeeded(), ours.stdout.trim()),
             (

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use testhosts::{Local, LocalNode};
 
 use super::look::{SOON, agreed, daemons, id, local_state, nodes, text};
-use super::refusal::{judge_all, refused, request};
+use super::refusal::{refused, request, verify_all};
 
 /// A token that must be refused.
 struct BadToken {
@@ -24,7 +24,9 @@ struct BadToken {
 fn bad_token_is_rejected_and_leaves_nothing_behind() {
     // Two clusters, and a daemon that tries to join the first.
     let local = daemons(3).unwrap();
-    let (manager, other, free) = (&local[0], &local[1], &local[2]);
+    let manager = &local[0];
+    let other = &local[1];
+    let free = &local[2];
     manager.init().unwrap();
     other.init().unwrap();
     let token = |node: &LocalNode, words: &[&str]| node.swarmr(words).unwrap().ok().unwrap();
@@ -106,8 +108,9 @@ fn bad_token_is_rejected_and_leaves_nothing_behind() {
             says: none,
         },
     ];
-    let (before, disk) = (agreed(manager).unwrap(), files(&free.state_dir()).unwrap());
-    judge_all(bad.iter().map(|bad| try_to_join(&local, bad))).unwrap();
+    let before = agreed(manager).unwrap();
+    let disk = files(&free.state_dir()).unwrap();
+    verify_all(bad.iter().map(|bad| try_to_join(&local, bad))).unwrap();
     assert_eq!(agreed(manager).unwrap(), before);
     assert_eq!(nodes(manager).unwrap().len(), 1);
     assert_eq!(files(&free.state_dir()).unwrap(), disk);
@@ -119,7 +122,8 @@ fn bad_token_is_rejected_and_leaves_nothing_behind() {
 
 /// Tries a bad token on the command line and through the API.
 fn try_to_join(local: &Local, bad: &BadToken) -> Result<()> {
-    let (manager, free) = (local[0].address(), &local[2]);
+    let manager = local[0].address();
+    let free = &local[2];
     let own = free.address();
     let says = |error| anyhow::Error::context(error, format!("a token {}", bad.name));
     let output = free.swarmr(&[
@@ -140,7 +144,7 @@ fn try_to_join(local: &Local, bad: &BadToken) -> Result<()> {
         "JoinToken": bad.token,
     });
     request("POST", "/swarm/join", body, bad.status, bad.says)
-        .judge(free)
+        .verify(free)
         .map_err(says)?;
     anyhow::ensure!(
         local_state(free)? == "inactive",
@@ -180,18 +184,19 @@ fn rotating_a_token_bothers_neither_members_nor_the_other_token() {
             .ok()
             .unwrap()
     };
-    let (worker_token, manager_token) = (token("worker"), token("manager"));
+    let worker_token = token("worker");
+    let manager_token = token("manager");
     local[1].join(manager, &worker_token).unwrap();
-    let said = manager
+    let output = manager
         .swarmr(&["join-token", "--rotate", "worker"])
         .unwrap()
         .ok()
         .unwrap();
     assert!(
-        said.contains("swarmr join --token") && said.contains(&manager.address()),
-        "{said}"
+        output.contains("swarmr join --token") && output.contains(&manager.address()),
+        "{output}"
     );
-    assert!(!said.contains(&worker_token), "{said}");
+    assert!(!output.contains(&worker_token), "{output}");
     assert_eq!(token("manager"), manager_token);
 
     // The existing member stays in the cluster, even across a restart.

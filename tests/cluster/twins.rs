@@ -52,8 +52,11 @@ fn stands_aside(twin: &LocalNode) {
 
 #[test]
 fn cloned_worker_is_rejected_with_advice() {
-    let (local, spare) = (cluster(1, 3).unwrap(), spare());
-    let (manager, original, twin) = (&local[0], &local[2], &spare[0]);
+    let local = cluster(1, 3).unwrap();
+    let spare = spare();
+    let manager = &local[0];
+    let original = &local[2];
+    let twin = &spare[0];
     run(manager, "service create -d --name web --replicas 6 web:1");
     converged(manager, "web", 6).unwrap();
     let node = id(original).unwrap();
@@ -72,10 +75,10 @@ fn cloned_worker_is_rejected_with_advice() {
         &address,
         "swarmr leave",
     ];
-    let named = |said: &str| both.iter().all(|word| said.contains(*word));
+    let named = |output: &str| both.iter().all(|word| output.contains(*word));
     eventually("both are named", SOON, || {
-        let said = remark(manager, &node);
-        ensure!(named(&said), "{said:?}");
+        let output = remark(manager, &node);
+        ensure!(named(&output), "{output:?}");
         Ok(())
     })
     .unwrap();
@@ -105,15 +108,15 @@ fn cloned_worker_is_rejected_with_advice() {
     assert_eq!(local_state(twin).unwrap(), "error");
     let join = format!("join --token x {}", manager.address());
     let in_the_way = command(&join, 4, &["leave"]);
-    in_the_way.judge(twin).unwrap();
+    in_the_way.verify(twin).unwrap();
     run(twin, "leave");
     twin.join(manager, &run(manager, "join-token -q worker"))
         .unwrap();
     assert_ne!(id(twin).unwrap(), node);
     settled(&[manager], 4).unwrap();
     eventually("the clone warnings are cleared", SOON, || {
-        let said = remark(manager, &node);
-        ensure!(said.is_empty(), "{said:?}");
+        let output = remark(manager, &node);
+        ensure!(output.is_empty(), "{output:?}");
         Ok(())
     })
     .unwrap();
@@ -122,7 +125,8 @@ fn cloned_worker_is_rejected_with_advice() {
 
 #[test]
 fn a_manager_votes_once_whichever_of_its_machines_is_first() {
-    let (local, spare) = (cluster(3, 3).unwrap(), spare());
+    let local = cluster(3, 3).unwrap();
+    let spare = spare();
     let managers = [&local[0], &local[1], &local[2]];
     let twin = &spare[0];
     run(
@@ -131,11 +135,9 @@ fn a_manager_votes_once_whichever_of_its_machines_is_first() {
     );
     converged(&local[0], "web", 3).unwrap();
     let copied = leader(&local).unwrap();
-    let (original, other, third) = (
-        &local[copied],
-        &local[(copied + 1) % 3],
-        &local[(copied + 2) % 3],
-    );
+    let original = &local[copied];
+    let other = &local[(copied + 1) % 3];
+    let third = &local[(copied + 2) % 3];
     original.kill().unwrap();
     copy_disk(original, twin);
     // Either host would form a majority with the remaining manager.
@@ -155,7 +157,8 @@ fn a_manager_votes_once_whichever_of_its_machines_is_first() {
 fn cloned_manager_that_reaches_no_peer_is_detected_by_callers() {
     let local = cluster(3, 3).unwrap();
     let place = (leader(&local).unwrap() + 1) % 3;
-    let (returning, rest) = (&local[place], others(&local, place));
+    let returning = &local[place];
+    let rest = others(&local, place);
     returning.kill().unwrap();
     change_settings(returning, |settings| {
         let own = json!(returning.address());

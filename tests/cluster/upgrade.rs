@@ -50,7 +50,7 @@ pub(crate) fn former() -> PathBuf {
 }
 
 /// Returns the format level of a cluster that the previous release initializes.
-fn former_level() -> ClusterVersion {
+fn previous_level() -> ClusterVersion {
     let local = Local::new(former(), 1).unwrap();
     local[0].start().unwrap();
     local[0].init().unwrap();
@@ -100,7 +100,8 @@ fn replace_all(local: &Local, order: [usize; 3], program: &Path) {
 
 /// Writes through each manager in turn, and returns the names of the acknowledged writes.
 fn write_until(end: &AtomicBool, local: &Local) -> BTreeSet<String> {
-    let (mut written, mut number) = (BTreeSet::new(), 0);
+    let mut written = BTreeSet::new();
+    let mut number = 0;
     while !end.load(Ordering::Relaxed) {
         let api = managers(local)[number % 3].api().within(BOUNDED);
         let name = format!("written-{number}");
@@ -156,9 +157,9 @@ fn wait_for_newest_level(local: &Local) {
 #[ignore = "needs the previous release: scripts/test-upgrade"]
 fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     let former = former();
-    let former_level = former_level();
-    let raises_level = former_level < ClusterVersion::NEWEST;
-    let lacks_feature = former_level < NEW_FEATURE_LEVEL;
+    let previous_level = previous_level();
+    let raises_level = previous_level < ClusterVersion::NEWEST;
+    let lacks_feature = previous_level < NEW_FEATURE_LEVEL;
 
     let local = Local::new(&former, 4).unwrap();
     local.form(3).unwrap();
@@ -177,7 +178,7 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
         if lacks_feature {
             // New features wait for the other managers, so a downgrade remains possible.
             let refusal = ["older swarmr runs on manager", "upgrade it there"];
-            command(NEW_FEATURE, 4, &refusal).judge(&local[0]).unwrap();
+            command(NEW_FEATURE, 4, &refusal).verify(&local[0]).unwrap();
         } else {
             run(&local[0], NEW_FEATURE);
         }
@@ -196,7 +197,7 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     assert!(written.len() > 50, "only {} writes", written.len());
 
     for node in local.iter() {
-        assert_eq!(stored_level(&node.state_dir()).unwrap(), former_level);
+        assert_eq!(stored_level(&node.state_dir()).unwrap(), previous_level);
     }
     if lacks_feature {
         release_hold(&local);
@@ -226,7 +227,7 @@ fn release_hold(local: &Local) {
     let held = ["is held", "--hold-level=false"];
     // A manager reports its level in its session, shortly after it starts responding.
     eventually("only the hold blocks the new level", SOON, || {
-        command(NEW_FEATURE, 4, &held).judge(&local[1])
+        command(NEW_FEATURE, 4, &held).verify(&local[1])
     })
     .unwrap();
     run(&local[1], "update --hold-level=false");
@@ -239,10 +240,10 @@ fn release_hold(local: &Local) {
 }
 
 /// Checks that `former` refuses to start on any node, and that this release still starts afterwards.
-fn assert_downgrade_is_refused(local: &Local, former: &Path) {
+fn assert_downgrade_is_refused(local: &Local, previous: &Path) {
     for node in local.iter() {
         node.kill().unwrap();
-        node.replace_program(former);
+        node.replace_program(previous);
         let refused = format!("{:#}", node.start().unwrap_err());
         assert!(
             refused.contains("VERSION") && refused.contains("run the version"),
@@ -257,7 +258,7 @@ fn assert_downgrade_is_refused(local: &Local, former: &Path) {
 #[test]
 #[ignore = "needs the previous release: scripts/test-upgrade"]
 fn previous_release_joins_as_a_manager_only_at_the_same_level() {
-    if former_level() < ClusterVersion::NEWEST {
+    if previous_level() < ClusterVersion::NEWEST {
         lower_level_may_work_for_this_one_but_not_manage_with_it();
     } else {
         same_level_joins_in_any_role();
@@ -266,7 +267,8 @@ fn previous_release_joins_as_a_manager_only_at_the_same_level() {
 
 fn lower_level_may_work_for_this_one_but_not_manage_with_it() {
     let local = Local::new(this(), 2).unwrap();
-    let (manager, other) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let other = &local[1];
     manager.start().unwrap();
     manager.init().unwrap();
     other.replace_program(&former());
@@ -286,7 +288,7 @@ fn lower_level_may_work_for_this_one_but_not_manage_with_it() {
     let other_id = id(other).unwrap();
     let promote = format!("node promote {other_id}");
     let says = ["too old for a manager", "upgrade it there"];
-    command(&promote, 4, &says).judge(manager).unwrap();
+    command(&promote, 4, &says).verify(manager).unwrap();
 
     other.kill().unwrap();
     other.replace_program(this());

@@ -88,7 +88,9 @@ impl Browser {
                 Box::new(StreamOwned::new(session, tcp))
             }
         };
-        let (host, headers, length) = (&self.host, &self.headers, form.len());
+        let host = &self.host;
+        let headers = &self.headers;
+        let length = form.len();
         let request = format!(
             "{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}\
              Content-Length: {length}\r\n\r\n{form}"
@@ -143,7 +145,9 @@ fn hear(events: &mut BufReader<Box<dyn Stream>>, wanted: &str) -> Result<()> {
 #[test]
 fn session_works_on_every_manager_and_survives_a_restart() -> Result<()> {
     let local = cluster(2, 2)?;
-    let (first, second, api) = (&local[0], &local[1], local[0].api());
+    let first = &local[0];
+    let second = &local[1];
+    let api = local[0].api();
     run(first, "service create -d --name web web:1");
     create(first, "alice", "operator")?;
     let mut browser = Browser::on_loopback(first, 1)?;
@@ -267,7 +271,8 @@ fn tls_port_serves_only_the_ui_without_a_certificate() -> Result<()> {
 #[test]
 fn nothing_that_is_returned_or_recorded_depends_on_a_password() -> Result<()> {
     let local = cluster(1, 1)?;
-    let (node, path) = (&local[0], format!("{USERS}/create"));
+    let node = &local[0];
+    let path = format!("{USERS}/create");
     let once = node.api().named("once");
     once.post(&path, &user("alice", "viewer", PASSWORD))?;
     // The stored digest of the request ignores the password, but not the other fields.
@@ -275,7 +280,7 @@ fn nothing_that_is_returned_or_recorded_depends_on_a_password() -> Result<()> {
     let reused = once.post(&path, &user("alice", "admin", PASSWORD));
     assert!(format!("{:#}", reused.unwrap_err()).contains("status 409"));
     let again = user("alice", "viewer", PASSWORD);
-    request("POST", path, again, 409, &["alice", "already exists"]).judge(node)?;
+    request("POST", path, again, 409, &["alice", "already exists"]).verify(node)?;
 
     let users = node.api().get(USERS)?;
     let fields = users[0].as_object().context("no user")?.keys();

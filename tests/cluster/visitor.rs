@@ -64,7 +64,8 @@ impl Visitor {
     /// Connects to a node. If this process reads a refusal so late that the node has dropped the
     /// connection, a stateless reset replaces the reason. Only that outcome is retried.
     pub(super) fn open(&self, to: &LocalNode, protocol: &'static str) -> Result<Connection> {
-        let (address, id) = (to.address(), id(to)?);
+        let address = to.address();
+        let id = id(to)?;
         let outcome = eventually("a connection is accepted or refused", SOON, || {
             let connection = self.door.connect(address.as_str(), &id, protocol, BOUNDED);
             match self.runtime.block_on(connection) {
@@ -95,17 +96,19 @@ impl Visitor {
 
     /// Sends `said` as the node's agent and waits until the leader has processed it. Returns the
     /// raw frames that the leader sent.
-    pub(super) fn report(&self, leader: &LocalNode, said: &[ToManager]) -> Result<Vec<Bytes>> {
+    pub(super) fn report(&self, leader: &LocalNode, output: &[ToManager]) -> Result<Vec<Bytes>> {
         let connection = self.open(leader, SESSION)?;
         let reporting = async {
             let stream = connection.open_framed(FRAME_BYTES_MAX).await?;
             let (mut sender, mut receiver) = stream.split();
-            for message in said {
+            for message in output {
                 sender.send(codec::encode(message)?.into()).await?;
             }
             let question = Bytes::from(codec::encode(&ToManager::MayRun(1))?);
             let mut again = tokio::time::interval(Duration::from_millis(100));
-            let (mut heard, mut is_assigned, mut is_answered) = (Vec::new(), false, false);
+            let mut received = Vec::new();
+            let mut is_assigned = false;
+            let mut is_answered = false;
             while !(is_assigned && is_answered) {
                 tokio::select! {
                     _ = again.tick() => sender.send(question.clone()).await?,
@@ -116,15 +119,15 @@ impl Visitor {
                             ToAgent::MayRun(1) => is_answered = true,
                             _ => {}
                         }
-                        heard.push(frame);
+                        received.push(frame);
                     }
                 }
             }
-            anyhow::Ok(heard)
+            anyhow::Ok(received)
         };
         let reported = async { timeout(SOON, reporting).await };
-        let heard = self.runtime.block_on(reported);
-        heard.context("the leader does not answer an agent")?
+        let received = self.runtime.block_on(reported);
+        received.context("the leader does not answer an agent")?
     }
 
     /// Sends `messages` as the node's agent and then keeps the session alive, until the leader ends

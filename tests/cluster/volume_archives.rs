@@ -85,7 +85,8 @@ fn volume(node: &LocalNode, name: &str) -> PathBuf {
 #[test]
 fn a_backup_is_restored_on_the_bound_node_or_on_another() {
     let scene = Scene::new();
-    let (manager, file) = (&scene.local[0], scene.file("data.tar"));
+    let manager = &scene.local[0];
+    let file = scene.file("data.tar");
     let task = scene.task();
     scene.expect(
         &format!("volume backup data -o {file}"),
@@ -136,7 +137,8 @@ fn a_backup_is_restored_on_the_bound_node_or_on_another() {
 fn a_bad_archive_stops_no_task_and_creates_no_volume() {
     let scene = Scene::new();
     scene.add_large_file();
-    let (task, file) = (scene.task(), scene.file("data.tar"));
+    let task = scene.task();
+    let file = scene.file("data.tar");
     scene.expect(&format!("volume backup data --pause -o {file}"), 0, "");
     fs::write(scene.row(), "later").unwrap();
     let mut archive = fs::read(&file).unwrap();

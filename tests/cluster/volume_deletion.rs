@@ -36,7 +36,8 @@ fn remove_database(manager: &LocalNode, flags: &[&str]) {
 #[test]
 fn a_removed_volume_is_undeleted_after_a_restart_and_after_its_name_was_reused() {
     let local = two_named_nodes();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     database_on(&local, 1);
     remove_database(manager, &[]);
     assert_eq!(deleted(manager), "rows:removed");

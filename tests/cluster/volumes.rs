@@ -33,7 +33,8 @@ fn inspect(by: &LocalNode) -> anyhow::Result<Value> {
 
 /// Starts `db` on that node, without a constraint, and writes to its volume.
 pub(super) fn database_on(local: &Local, home: usize) -> Value {
-    let (first, node) = (&local[0], id(&local[home]).unwrap());
+    let first = &local[0];
+    let node = id(&local[home]).unwrap();
     run(first, &format!("volume bind rows {node}"));
     run(first, CREATE);
     let task = converged(first, "db", 1).unwrap().remove(0);
@@ -91,8 +92,10 @@ pub(super) fn listed(by: &LocalNode, expected: &str) {
 #[test]
 fn a_drain_names_the_bound_task_and_can_move_it() {
     let local = two_named_nodes();
-    let (manager, worker) = (&local[0], &local[1]);
-    let (manager_name, worker_name) = (hostname(manager), hostname(worker));
+    let manager = &local[0];
+    let worker = &local[1];
+    let manager_name = hostname(manager);
+    let worker_name = hostname(worker);
     let task = database_on(&local, 1);
 
     let refusal = stderr(
@@ -154,7 +157,8 @@ fn a_drain_names_the_bound_task_and_can_move_it() {
 #[test]
 fn removing_a_node_strands_its_volume_until_it_is_released() {
     let local = two_named_nodes();
-    let (manager, name) = (&local[0], hostname(&local[1]));
+    let manager = &local[0];
+    let name = hostname(&local[1]);
     database_on(&local, 1);
     local[1].kill().unwrap();
     let warning = stderr(manager, &format!("node rm --force {name}"), 0);
@@ -175,7 +179,8 @@ fn removing_a_node_strands_its_volume_until_it_is_released() {
 #[test]
 fn changing_the_pin_restarts_nothing() {
     let local = two_named_nodes();
-    let (manager, task) = (&local[0], database_on(&local, 1));
+    let manager = &local[0];
+    let task = database_on(&local, 1);
     run(manager, "service update --volume-pin rows=false db");
     listed(manager, &format!("{} unbound", hostname(&local[1])));
     run(manager, "service update --volume-pin /data=true db");
@@ -187,7 +192,8 @@ fn changing_the_pin_restarts_nothing() {
 #[test]
 fn a_move_survives_the_death_of_either_node_and_of_the_leader() {
     let local = cluster(3, 5).unwrap();
-    let (mut source, mut target) = (3, 4);
+    let mut source = 3;
+    let mut target = 4;
     database_on(&local, source);
     for (round, victim) in ["source", "target", "leader"].into_iter().enumerate() {
         // Large enough that the kill comes while it is being copied.
@@ -196,7 +202,8 @@ fn a_move_survives_the_death_of_either_node_and_of_the_leader() {
             .collect();
         fs::write(directory(&local[source]).join("large"), &content).unwrap();
         let led = leader(&local).unwrap();
-        let (by, to) = (&local[(led + 1) % 3], id(&local[target]).unwrap());
+        let by = &local[(led + 1) % 3];
+        let to = id(&local[target]).unwrap();
         let victim = match victim {
             "source" => source,
             "target" => target,
@@ -243,7 +250,8 @@ fn status_shows(manager: &LocalNode, text: &str) {
 #[test]
 fn a_restored_cluster_follows_a_move_that_came_after_its_backup() {
     let local = two_named_nodes();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     database_on(&local, 0);
     let backup = ClusterBackup::create(manager);
     run(manager, "volume move --quiet rows n2");
@@ -265,7 +273,8 @@ fn a_restored_cluster_follows_a_move_that_came_after_its_backup() {
 #[test]
 fn a_restored_cluster_waits_for_the_report_of_a_volume_that_came_after_its_backup() {
     let local = two_named_nodes();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     let backup = ClusterBackup::create(manager);
     database_on(&local, 1);
     worker.kill().unwrap();
@@ -290,7 +299,8 @@ fn a_restored_cluster_waits_for_the_report_of_a_volume_that_came_after_its_backu
 #[test]
 fn a_move_overwrites_the_source_of_a_move_but_not_released_data() {
     let local = two_named_nodes();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     database_on(&local, 1);
     run(manager, "volume move --quiet rows n1");
     fs::write(directory(manager).join("row"), "years of rows").unwrap();
@@ -329,7 +339,8 @@ fn a_move_overwrites_the_source_of_a_move_but_not_released_data() {
 #[test]
 fn a_task_does_not_start_on_a_volume_that_was_recreated_unnoticed() {
     let local = two_named_nodes();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     database_on(&local, 1);
     // The move shows that the cluster knows the copy, and that its identity survives.
     run(manager, "volume move --quiet rows n1");
@@ -412,7 +423,8 @@ fn a_namespace_that_a_restore_has_lost_is_created_again_with_its_volumes() {
 #[test]
 fn a_task_waits_if_two_copies_may_have_been_written() {
     let local = two_named_nodes();
-    let (manager, worker) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let worker = &local[1];
     database_on(&local, 1);
     let backup = ClusterBackup::create(manager);
     worker.kill().unwrap();

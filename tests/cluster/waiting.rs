@@ -105,7 +105,8 @@ fn drained_and_down_nodes_are_not_waited_for() {
         node,
         &format!("{CREATE} --name agent {label} --mode global web:1"),
     );
-    let (drained, down) = (id(&local[1]).unwrap(), id(&local[2]).unwrap());
+    let drained = id(&local[1]).unwrap();
+    let down = id(&local[2]).unwrap();
     run(node, &format!("node drain --wait -q {drained}"));
     local[2].kill().unwrap();
     eventually("the node is down", SOON, || {

@@ -82,7 +82,8 @@ fn namespace(name: &str) -> Op {
         ..NamespaceSpec::default()
     };
     spec.quota.set("tasks=10,services=5").unwrap();
-    let (version, spec) = (None, Box::new(spec));
+    let version = None;
+    let spec = Box::new(spec);
     Op::WriteNamespace { version, spec }
 }
 
@@ -258,10 +259,8 @@ pub(super) fn state_after(operations: Vec<Op>) -> State {
 
 #[test]
 fn isolation_state_is_written_as_its_releases_understand_it() {
-    let (state, mut group) = (
-        state_after(operations()),
-        Group::open("isolation", Form::Named),
-    );
+    let state = state_after(operations());
+    let mut group = Group::open("isolation", Form::Named);
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };

@@ -30,7 +30,8 @@ fn steer(steer: ServiceAction) -> Op {
 
 /// No state has to take them.
 pub(super) fn later() -> Vec<Op> {
-    let (service, version) = (WEB, 8);
+    let service = WEB;
+    let version = 8;
     vec![
         Op::UpdateCluster {
             version,

@@ -489,7 +489,8 @@ fn images_are_handed_on_as_their_releases_understand_it() {
 #[test]
 fn volume_streams_are_written_as_their_releases_understand_them() {
     let mut group = Group::open("volume-streams", Form::Named);
-    let (volume, code) = (text("data"), "protocol/volume.rs");
+    let volume = text("data");
+    let code = "protocol/volume.rs";
     let request = TransferRequest {
         volume: volume.clone(),
         id: 7,

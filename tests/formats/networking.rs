@@ -106,9 +106,10 @@ fn host(number: u8, resolver: &str) -> NodeDescription {
 fn state() -> State {
     let mut state = State::default();
     let mut apply = |op: Op| {
-        let (index, said) = (state.index() + 1, format!("{op:?}"));
+        let index = state.index() + 1;
+        let output = format!("{op:?}");
         let reply = state.apply(index, Command::new(Timestamp(1_000), op));
-        assert!(!matches!(reply, Reply::Rejected(_)), "{said}: {reply:?}");
+        assert!(!matches!(reply, Reply::Rejected(_)), "{output}: {reply:?}");
         index
     };
     let seen = story().into_iter().map(&mut apply).last().unwrap();
@@ -165,7 +166,8 @@ fn state() -> State {
 
 #[test]
 fn networking_state_is_written_as_its_releases_understand_it() {
-    let (state, mut group) = (state(), Group::open("networking", Form::Named));
+    let state = state();
+    let mut group = Group::open("networking", Form::Named);
     assert_eq!(state.level(), ClusterVersion::THIRD);
     assert!(state.has_blocked_networks());
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {

@@ -32,7 +32,8 @@ fn every_operation_is_written_as_its_releases_understand_it() {
         volumes::suspensions(),
     ]
     .concat();
-    let (mut changes, mut steers) = (Vec::<Change>::new(), Vec::new());
+    let mut changes = Vec::<Change>::new();
+    let mut steers = Vec::new();
     for op in &ops {
         match op {
             Op::Plan(plan) => changes.extend_from_slice(plan),

@@ -51,7 +51,8 @@ fn web() -> ServiceSpec {
 }
 
 fn certificate_changes() -> Vec<CertificateChange> {
-    let (host, key) = (|| HOST.to_owned(), || SecretPayload::new("a key"));
+    let host = || HOST.to_owned();
+    let key = || SecretPayload::new("a key");
     vec![
         CertificateChange::Remove { host: host() },
         CertificateChange::SetAuthority(RouteAuthority {
@@ -255,7 +256,8 @@ fn state() -> State {
 
 #[test]
 fn routing_state_is_written_as_its_releases_understand_it() {
-    let (state, mut group) = (state(), Group::open("routing", Form::Named));
+    let state = state();
+    let mut group = Group::open("routing", Form::Named);
     let code = ("state/objects/routing.rs", "CertificateChange");
     // `state` is at level 3, which has no renewals.
     let renew = CertificateChange::Renew {
@@ -293,7 +295,8 @@ fn routing_state_is_written_as_its_releases_understand_it() {
 
 #[test]
 fn a_backup_contains_certificates_and_users() {
-    let (state, key) = (state(), BackupKey::new([7; 32]));
+    let state = state();
+    let key = BackupKey::new([7; 32]);
     let backup = Backup::write(&state, 3, Timestamp(50_000), &key, [9; SALT_BYTES]).unwrap();
     let (_, restored) = Backup::read(&backup, &key).unwrap();
     assert!(restored.route_certificates().eq(state.route_certificates()));

@@ -24,11 +24,11 @@ fn state() -> State {
         state.apply(index, command)
     };
     for op in story() {
-        let said = format!("{op:?}");
+        let output = format!("{op:?}");
         let reply = apply(op, None);
-        assert!(!matches!(reply, Reply::Rejected(_)), "{said}: {reply:?}");
+        assert!(!matches!(reply, Reply::Rejected(_)), "{output}: {reply:?}");
         if let Reply::Planned { skipped, .. } = reply {
-            assert_eq!(skipped, 0, "{said}");
+            assert_eq!(skipped, 0, "{output}");
         }
     }
     // A client's request leaves an audit record even if it is rejected.
@@ -56,7 +56,8 @@ pub(super) fn assignment(of: u128) -> Assignment {
 
 #[test]
 fn snapshots_and_assignments_are_written_as_their_releases_understand_them() {
-    let (state, mut group) = (state(), Group::open("states", Form::Named));
+    let state = state();
+    let mut group = Group::open("states", Form::Named);
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
@@ -75,7 +76,8 @@ fn snapshots_and_assignments_are_written_as_their_releases_understand_them() {
 #[test]
 fn backups_of_every_release_are_opened() {
     let mut group = Group::open("backups", Form::Exact);
-    let (key, salt) = (BackupKey::new([7; 32]), [9; SALT_BYTES]);
+    let key = BackupKey::new([7; 32]);
+    let salt = [9; SALT_BYTES];
     let write = |state: &State, term, at| Backup::write(state, term, at, &key, salt);
     let written = write(&state(), 3, Timestamp(50_000)).unwrap();
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {

@@ -89,10 +89,8 @@ impl Cluster {
             cluster.apply(Op::RemoveService { id });
         }
         for number in 1..=3 {
-            let (id, version) = (
-                node(number),
-                cluster.state.node(node(number)).unwrap().meta.version,
-            );
+            let id = node(number);
+            let version = cluster.state.node(node(number)).unwrap().meta.version;
             let mut spec = cluster.state.node(id).unwrap().spec.clone();
             spec.availability = swarmr::spec::Availability::Active;
             cluster.apply(Op::UpdateNode {
@@ -165,7 +163,8 @@ impl Cluster {
     }
 
     fn apply(&mut self, op: Op) {
-        let (index, text) = (self.state.index() + 1, format!("{op:?}"));
+        let index = self.state.index() + 1;
+        let text = format!("{op:?}");
         let reply = self.state.apply(index, Command::new(Timestamp(1_000), op));
         assert!(!matches!(reply, Reply::Rejected(_)), "{text}: {reply:?}");
     }
@@ -211,7 +210,8 @@ fn volume_state_is_written_as_its_releases_understand_it() {
     let id = cluster.state.find_service("db").unwrap().id;
     cluster.apply(Op::RemoveService { id });
     cluster.apply(operations().remove(0));
-    let (state, mut group) = (cluster.state, Group::open("volumes", Form::Named));
+    let state = cluster.state;
+    let mut group = Group::open("volumes", Form::Named);
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };

@@ -11,7 +11,7 @@ use swarmr::state::Op;
 
 use super::visitor::{Visitor, text};
 use super::{views, with_web};
-use crate::api::remote::Elsewhere;
+use crate::api::remote::RemoteManager;
 
 const ROLES: [&str; 3] = ["viewer", "operator", "admin"];
 
@@ -62,7 +62,7 @@ async fn login_link_works_once_and_expires() {
 
 #[tokio::test]
 async fn users_cannot_grant_more_than_their_own_role() {
-    let elsewhere = Elsewhere::start().await;
+    let elsewhere = RemoteManager::start().await;
     let operator = elsewhere.client("operator").await;
     let open = |role: &str| json!({"Role": role});
     let refused = operator.post_bytes("/swarmr/v1/page", &open("admin")).await;
@@ -90,7 +90,8 @@ async fn every_role_sees_everything_and_does_what_it_is_for() {
     let (server, task) = with_web().await;
     let node = NodeId::from_bits(77);
     server.control.add_worker(node, "eco2");
-    let (operator, admin) = (1, 2);
+    let operator = 1;
+    let admin = 2;
     let node_change = |word: &str| format!("/page/nodes/{node}/{word}");
     let service_change = |word: &str| format!("/page/services/web/{word}");
     // The statuses of the confirmation page and of the change itself, for each of `ROLES`. Changes
@@ -231,7 +232,8 @@ async fn removal_follows_the_api_permissions() {
     let viewer = Visitor::with_role(&server, "viewer").await;
     let shown = text(&viewer.get("/page/secrets/key").await.expect(200));
     assert!(!shown.contains("canary"), "{shown}");
-    let (operator, admin) = (1, 2);
+    let operator = 1;
+    let admin = 2;
     let objects = [
         ("networks", "shop", operator),
         ("secrets", "key", operator),
@@ -267,7 +269,8 @@ async fn forms_of_other_pages_change_nothing() {
     let is_stopped = || server.control.state().find_service("web").unwrap().stopped;
     let visitor = Visitor::with_role(&server, "operator").await;
     let other = Visitor::with_role(&server, "operator").await;
-    let (stop, token) = ("/page/services/web/stop", visitor.token().await);
+    let stop = "/page/services/web/stop";
+    let token = visitor.token().await;
     visitor.post(stop, "").await.expect(403);
     let stolen = format!("token={}", other.token().await);
     visitor.post(stop, &stolen).await.expect(403);

@@ -30,49 +30,49 @@ async fn a_stack_is_checked_planned_and_deployed() {
     let (server, _) = with_web().await;
     let visitor = Visitor::with_role(&server, "operator").await;
     let wrong = FILE.replace("image", "imag");
-    let (status, told) = send(&visitor, &wrong, "check").await;
+    let (status, received) = send(&visitor, &wrong, "check").await;
     assert_eq!(status, 200);
     assert!(
-        told.contains("data-line=\"3\"") && !told.contains("<html"),
-        "{told}"
+        received.contains("data-line=\"3\"") && !received.contains("<html"),
+        "{received}"
     );
-    let (status, told) = send(&visitor, &wrong, "deploy").await;
+    let (status, received) = send(&visitor, &wrong, "deploy").await;
     assert_eq!(status, 400);
     assert!(
-        told.contains("imag") && told.contains("data-line=\"3\""),
-        "{told}"
+        received.contains("imag") && received.contains("data-line=\"3\""),
+        "{received}"
     );
 
-    let (status, told) = send(&visitor, FILE, "plan").await;
+    let (status, received) = send(&visitor, FILE, "plan").await;
     assert_eq!(status, 200);
     assert!(
-        told.contains("+ service shop_web") && told.contains("value=\"deploy\""),
-        "{told}"
+        received.contains("+ service shop_web") && received.contains("value=\"deploy\""),
+        "{received}"
     );
     assert_eq!(services(&server), ["web"]);
     let (status, _) = send(&visitor, FILE, "deploy").await;
     assert_eq!(status, 303);
     assert_eq!(services(&server), ["shop_web", "web"]);
     // Deploying it again would change nothing.
-    let (_, told) = send(&visitor, FILE, "plan").await;
-    assert!(told.contains("No changes."), "{told}");
+    let (_, received) = send(&visitor, FILE, "plan").await;
+    assert!(received.contains("No changes."), "{received}");
 }
 
 #[tokio::test]
 async fn candidates_are_suggested_and_long_lists_are_folded() {
     let (server, _) = with_web().await;
     let visitor = Visitor::with_role(&server, "operator").await;
-    let (_, told) = send(&visitor, &FILE.replace("image", "imag"), "check").await;
+    let (_, received) = send(&visitor, &FILE.replace("image", "imag"), "check").await;
     assert!(
-        told.contains("did you mean image?") && !told.contains("<details"),
-        "{told}"
+        received.contains("did you mean image?") && !received.contains("<details"),
+        "{received}"
     );
-    let (_, told) = send(&visitor, &format!("{FILE}    colour: red\n"), "check").await;
-    let (before, list) = told.split_once("<details><summary>").unwrap();
-    assert!(before.ends_with("unknown key</span>"), "{told}");
+    let (_, received) = send(&visitor, &format!("{FILE}    colour: red\n"), "check").await;
+    let (before, list) = received.split_once("<details><summary>").unwrap();
+    assert!(before.ends_with("unknown key</span>"), "{received}");
     assert!(
         !before.contains("working_dir") && list.contains("working_dir"),
-        "{told}"
+        "{received}"
     );
 }
 
@@ -80,16 +80,19 @@ async fn candidates_are_suggested_and_long_lists_are_folded() {
 async fn viewers_deploy_nothing_and_files_of_the_manager_are_not_read() {
     let (server, _) = with_web().await;
     let visitor = Visitor::with_role(&server, "viewer").await;
-    let (status, told) = send(&visitor, FILE, "deploy").await;
+    let (status, received) = send(&visitor, FILE, "deploy").await;
     assert_eq!(status, 403);
-    assert!(told.contains("you are signed in as viewer"), "{told}");
+    assert!(
+        received.contains("you are signed in as viewer"),
+        "{received}"
+    );
     assert_eq!(services(&server), ["web"]);
     let visitor = Visitor::with_role(&server, "operator").await;
     let reads = format!("{FILE}    env_file: /etc/passwd\n");
-    let (status, told) = send(&visitor, &reads, "plan").await;
+    let (status, received) = send(&visitor, &reads, "plan").await;
     assert_eq!(status, 400);
     assert!(
-        told.contains("cannot read other files") && !told.contains("root:"),
-        "{told}"
+        received.contains("cannot read other files") && !received.contains("root:"),
+        "{received}"
     );
 }

@@ -67,14 +67,17 @@ async fn logs_and_events_are_streamed_to_viewers() {
     let (_engine, server) = with_logs().await;
     let visitor = Visitor::with_role(&server, "viewer").await;
     let page = text(&visitor.get("/page/logs?of=db&q=err").await);
-    let told = hears(&visitor, &page, "err</span>").await;
-    assert!(told.contains("event: lines\ndata: {\"html\":"), "{told}");
-    assert!(!told.contains("out</span>"), "{told}");
+    let received = hears(&visitor, &page, "err</span>").await;
+    assert!(
+        received.contains("event: lines\ndata: {\"html\":"),
+        "{received}"
+    );
+    assert!(!received.contains("out</span>"), "{received}");
 
     let page = text(&visitor.get("/page/events?kind=service").await);
     let made = server.post("/services/create", &spec("new", 1)).await;
     made.expect(201);
-    let told = hears(&visitor, &page, "new</a>").await;
-    assert!(!told.contains("task <b>"), "{told}");
+    let received = hears(&visitor, &page, "new</a>").await;
+    assert!(!received.contains("task <b>"), "{received}");
     server.stop().await;
 }

@@ -39,7 +39,8 @@ async fn with_web() -> (Server, TaskId) {
     made.expect(201);
     let web = server.control.state().find_service("web").unwrap().id;
     let here = Recorded::load("api-1.41").node;
-    let (slot, running) = (Slot::Replica(1), TaskState::Running);
+    let slot = Slot::Replica(1);
+    let running = TaskState::Running;
     let task = server.control.run_task(web, slot, here, running);
     (server, task)
 }

@@ -80,11 +80,10 @@ async fn objects_have_lists_and_pages_and_are_found() {
 #[tokio::test]
 async fn a_selector_is_previewed_and_switched_without_changing_anything_else() {
     let server = with_team().await;
-    let (visitor, path) = (
-        of_team(&server, "operator").await,
-        "/selector-services/team_shop/edit",
-    );
-    let (mut expected, opened) = (spec(&server, SELECTOR).await, page(&visitor, path).await);
+    let visitor = of_team(&server, "operator").await;
+    let path = "/selector-services/team_shop/edit";
+    let mut expected = spec(&server, SELECTOR).await;
+    let opened = page(&visitor, path).await;
     let ports = opened
         .split_once("</textarea>")
         .unwrap()
@@ -143,7 +142,8 @@ async fn objects_are_created_and_removed() {
             json!([]),
         ),
     ] {
-        let (path, api) = (format!("/new/{kind}"), format!("/swarmr/v1/{kind}/new"));
+        let path = format!("/new/{kind}");
+        let api = format!("/swarmr/v1/{kind}/new");
         let fields = [fields[0], fields[1], ("name", "new"), ("do", "apply")];
         let created = submit(&visitor, &path, &page(&visitor, &path).await, &fields).await;
         assert_eq!(
@@ -216,10 +216,8 @@ async fn a_user_of_one_namespace_sees_and_changes_only_that() {
         .await
         .expect(403);
     server.get(NAMESPACE).await.expect(200);
-    let (viewer, removal) = (
-        of_team(&server, "viewer").await,
-        "/page/network-policies/team_closed/remove",
-    );
+    let viewer = of_team(&server, "viewer").await;
+    let removal = "/page/network-policies/team_closed/remove";
     viewer
         .post(removal, &format!("token={}", viewer.token().await))
         .await

@@ -22,7 +22,8 @@ pub(crate) async fn with_traffic() -> Server {
     server.post("/services/create", &web).await.expect(201);
     let service = server.control.state().find_service("web").unwrap().id;
     for (slot, node) in (1..).zip(nodes) {
-        let (control, running) = (&server.control, TaskState::Running);
+        let control = &server.control;
+        let running = TaskState::Running;
         let task = control.run_task(service, Slot::Replica(slot), node, running);
         let usage = Usage {
             cores: Some(0.5),

@@ -11,7 +11,7 @@ use super::visitor::Visitor;
 use super::{Recorded, Server, TaskId, spec, upgrade};
 use crate::api::fake_control::FakeControl;
 use crate::api::fake_engine::FakeEngine;
-use crate::api::harness::PATIENCE;
+use crate::api::harness::WAIT_LIMIT;
 
 type Socket = TokioIo<hyper::upgrade::Upgraded>;
 
@@ -52,15 +52,15 @@ async fn open(visitor: &Visitor, task: TaskId) -> Socket {
 
 /// Reads until `wanted` has arrived.
 async fn hear(socket: &mut Socket, wanted: &str) -> String {
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     let hear = async {
-        while !String::from_utf8_lossy(&heard).contains(wanted) {
-            let read = socket.read_buf(&mut heard).await.unwrap();
-            assert!(read > 0, "{:?}", String::from_utf8_lossy(&heard));
+        while !String::from_utf8_lossy(&received).contains(wanted) {
+            let read = socket.read_buf(&mut received).await.unwrap();
+            assert!(read > 0, "{:?}", String::from_utf8_lossy(&received));
         }
     };
-    timeout(PATIENCE, hear).await.unwrap();
-    String::from_utf8_lossy(&heard).into_owned()
+    timeout(WAIT_LIMIT, hear).await.unwrap();
+    String::from_utf8_lossy(&received).into_owned()
 }
 
 #[tokio::test]
@@ -90,8 +90,11 @@ async fn a_shell_takes_the_role_that_a_command_in_a_container_takes() {
     let (engine, server, task) = with_container().await;
     let viewer = Visitor::with_role(&server, "viewer").await;
     let mut socket = open(&viewer, task).await;
-    let heard = hear(&mut socket, "role operator").await;
-    assert!(heard.contains("you are signed in as viewer"), "{heard}");
+    let received = hear(&mut socket, "role operator").await;
+    assert!(
+        received.contains("you are signed in as viewer"),
+        "{received}"
+    );
     assert!(!engine.asked().iter().any(|asked| asked.contains("exec")));
 
     // A cross-site request gets no shell, even with valid cookies.

@@ -58,8 +58,8 @@ async fn change_shows_a_preview_first() {
     );
     let asked = visitor.get("/page/services/web/scale?replicas=3").await;
     let asked = text(&asked.expect(200));
-    for said in ["web.3", "create", "nginx:1", "Scale web to 3", ">Cancel<"] {
-        assert!(asked.contains(said), "{said}: {asked}");
+    for output in ["web.3", "create", "nginx:1", "Scale web to 3", ">Cancel<"] {
+        assert!(asked.contains(output), "{output}: {asked}");
     }
     assert!(can_be_made(&asked), "{asked}");
     // Only a destructive action has the destructive button style.
@@ -106,7 +106,8 @@ async fn empty_lists_name_commands_that_make_the_first() {
 #[tokio::test]
 async fn hostile_names_stay_text() {
     let (server, web_task) = with_web().await;
-    let (there, service) = (NodeId::from_bits(77), ServiceId::from_bits(5));
+    let there = NodeId::from_bits(77);
+    let service = ServiceId::from_bits(5);
     server.control.add_worker(there, HOSTILE);
     let mut spec = ServiceSpec {
         name: HOSTILE.to_owned(),
@@ -140,13 +141,13 @@ async fn hostile_names_stay_text() {
     paths.push(format!("/page/services/{service}/stop"));
     paths.push(format!("/page/services/{service}/edit"));
     paths.push("/page/services?q=%22%3E%3Cscript%3Ealert(1)%3C/script%3E".to_owned());
-    let mut told = 0;
+    let mut received = 0;
     for path in paths {
         let page = text(&visitor.get(&path).await.expect(200));
         assert!(!page.contains("<script>alert"), "{path}: {page}");
-        told += usize::from(page.contains("&quot;&gt;&lt;script&gt;alert(1)"));
+        received += usize::from(page.contains("&quot;&gt;&lt;script&gt;alert(1)"));
     }
-    assert!(told > 5, "it was shown on only {told} pages");
+    assert!(received > 5, "it was shown on only {received} pages");
 }
 
 #[tokio::test]
@@ -210,8 +211,8 @@ async fn changes_are_pushed_to_viewers() {
     let second = server
         .control
         .run_task(web, Slot::Replica(2), here, TaskState::Running);
-    let told = heard(&mut events, &format!("/page/tasks/{second}")).await;
-    assert!(told.contains("event: part\ndata: {"), "{told}");
+    let received = heard(&mut events, &format!("/page/tasks/{second}")).await;
+    assert!(received.contains("event: part\ndata: {"), "{received}");
     server.stop().await;
 }
 
@@ -231,6 +232,6 @@ async fn a_search_holds_also_for_what_changes_later() {
     server
         .control
         .run_task(db, Slot::Replica(1), here, TaskState::Running);
-    let told = heard(&mut events, "1/1").await;
-    assert!(!told.contains("services/web"), "{told}");
+    let received = heard(&mut events, "1/1").await;
+    assert!(!received.contains("services/web"), "{received}");
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::api::harness::{Answer, PATIENCE, Server, encoded};
+use crate::api::harness::{Answer, Server, WAIT_LIMIT, encoded};
 
 pub(super) struct Visitor {
     /// `127.0.0.1:PORT`
@@ -76,7 +76,7 @@ impl Visitor {
 
     pub(super) async fn ask(&self, request: Builder, form: &str) -> Answer {
         let (parts, body) = self.open(request, form).await.into_parts();
-        let body = timeout(PATIENCE, body.collect()).await.unwrap().unwrap();
+        let body = timeout(WAIT_LIMIT, body.collect()).await.unwrap().unwrap();
         Answer {
             status: parts.status,
             headers: parts.headers,
@@ -98,7 +98,7 @@ impl Visitor {
             .await
             .unwrap();
         tokio::spawn(connection.with_upgrades());
-        timeout(PATIENCE, sender.send_request(request))
+        timeout(WAIT_LIMIT, sender.send_request(request))
             .await
             .unwrap()
             .unwrap()
@@ -134,15 +134,15 @@ pub(super) fn text(answer: &Answer) -> String {
 /// Reads an event stream until it contains `wanted`.
 pub(super) async fn heard(answer: &mut Response<Incoming>, wanted: &str) -> String {
     assert_eq!(answer.headers()["content-type"], "text/event-stream");
-    let mut told = String::new();
+    let mut received = String::new();
     let hear = async {
-        while !told.contains(wanted) {
+        while !received.contains(wanted) {
             let frame = answer.body_mut().frame().await.unwrap().unwrap();
-            told.push_str(&String::from_utf8_lossy(frame.data_ref().unwrap()));
+            received.push_str(&String::from_utf8_lossy(frame.data_ref().unwrap()));
         }
     };
-    timeout(PATIENCE, hear).await.unwrap();
-    told
+    timeout(WAIT_LIMIT, hear).await.unwrap();
+    received
 }
 
 /// Returns the text between `before` and the next quote.

@@ -121,7 +121,8 @@ async fn a_backup_is_downloaded_as_an_archive() {
     let link = links.lines().find(|link| link.starts_with("http://"));
     let (mut visitor, code) = Visitor::with_link(link.unwrap());
     visitor.enter(&code).await.expect(303);
-    let (path, token) = (format!("{PAGE}/backup"), visitor.token().await);
+    let path = format!("{PAGE}/backup");
+    let token = visitor.token().await;
     let form = format!("token={token}&tasks=freeze");
     let refused = text(&visitor.post(&path, &form).await.expect(400));
     assert_shows(&refused, &["expected pause, stop or nothing", "Download"]);

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testhosts::http::Reply;
 use testhosts::{Host, IMAGE_TOOLS, eventually};
 
-use super::{PATIENCE, cluster};
+use super::{WAIT_LIMIT, cluster};
 
 /// Without a version in the path, a request is of swarmr's newest.
 fn send(host: &Host, method: &str, path: &str, body: &Value) -> Result<Reply> {
@@ -59,7 +59,7 @@ fn settings_reach_the_container(host: &Host) -> Result<()> {
     });
     start(host, "new", "sleep 1000", body)?;
     let script = "cat /sys/class/net/eth0/address /proc/mounts; busybox stty -F /dev/console size";
-    let seen = eventually("the terminal's size", PATIENCE, || {
+    let seen = eventually("the terminal's size", WAIT_LIMIT, || {
         let seen = host.docker(&["exec", "new", "sh", "-c", script])?.ok()?;
         ensure!(seen.ends_with("31 97"), "{seen}");
         Ok(seen)
@@ -83,7 +83,7 @@ fn settings_reach_the_container(host: &Host) -> Result<()> {
     let exec = send(host, "POST", "/containers/new/exec", &exec)?.json()?;
     let path = format!("/exec/{}/start", exec["Id"].as_str().context("no id")?);
     send(host, "POST", &path, &json!({"Tty": true, "Detach": true}))?;
-    eventually("the command's terminal size", PATIENCE, || {
+    eventually("the command's terminal size", WAIT_LIMIT, || {
         let size = host.docker(&["exec", "new", "cat", "/t/size"])?.ok()?;
         ensure!(size == "12 34", "{size}");
         Ok(())
@@ -112,14 +112,15 @@ fn a_subpath_is_mounted_or_refused(host: &Host) -> Result<()> {
     let version = host
         .docker(&["version", "--format", "{{.Server.APIVersion}}"])?
         .ok()?;
-    match version.as_str() < "1.45" {
-        true => ensure!(
+    if version.as_str() < "1.45" {
+        ensure!(
             created.status == 400
                 && created
                     .text()
                     .contains("VolumeOptions.Subpath needs API 1.45")
-        ),
-        false => ensure!(host.docker(&["start", "--attach", "sub"])?.ok()? == "inner"),
+        )
+    } else {
+        ensure!(host.docker(&["start", "--attach", "sub"])?.ok()? == "inner")
     }
     Ok(())
 }
@@ -138,7 +139,7 @@ fn responses_have_the_new_form(host: &Host) -> Result<()> {
     );
     start(host, "plain", "echo hello", json!({}))?;
     let mut stream = UnixStream::connect(host.swarmr_api()?.socket())?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(WAIT_LIMIT))?;
     stream.write_all(b"GET /containers/plain/logs?stdout=1 HTTP/1.0\r\n\r\n")?;
     let mut headers = String::new();
     stream.read_to_string(&mut headers)?;

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, Terminal, eventually};
 
-use super::{PATIENCE, init, join_as, mounts, running};
+use super::{WAIT_LIMIT, init, join_as, mounts, running};
 
 const EXIT_USAGE: i32 = 2;
 const EXIT_NOT_FOUND: i32 = 3;
@@ -20,7 +20,8 @@ fn containers_of_another_host_are_at_hand_until_it_is_gone() {
 
 fn at_hand(hosts: &Hosts) -> Result<()> {
     hosts.each(|host| host.start_daemon(&[]))?;
-    let (manager, worker) = (&hosts[0], &hosts[1]);
+    let manager = &hosts[0];
+    let worker = &hosts[1];
     init(manager)?;
     join_as(manager, worker, "worker")?;
     let docker = |words: &[&str]| manager.docker_on_swarmr(words)?.ok();
@@ -45,9 +46,10 @@ fn at_hand(hosts: &Hosts) -> Result<()> {
     ])?;
     running(hosts, "clock", 2)?;
 
-    let (ours, theirs) = (only(manager)?, only(worker)?);
+    let ours = only(manager)?;
+    let theirs = only(worker)?;
     let mut listed = Vec::new();
-    eventually("both containers are listed", PATIENCE, || {
+    eventually("both containers are listed", WAIT_LIMIT, || {
         let ids = docker(&["ps", "-q", "--no-trunc", "--filter", "name=clock"])?;
         listed = ids.lines().map(str::to_owned).collect();
         ensure!(listed == [ours.clone(), theirs.clone()], "{listed:?}");
@@ -63,16 +65,16 @@ fn at_hand(hosts: &Hosts) -> Result<()> {
     let (name, hostname) = name.trim().split_once(' ').context("two words")?;
     ensure!(hostname == on_worker, "{hostname} was inspected");
 
-    let said = with_input(
+    let output = with_input(
         manager,
         &["exec", "-i", name.trim_start_matches('/'), "cat"],
         "to and fro",
     )?;
-    ensure!(said == "to and fro", "cat printed {said:?}");
-    let said = docker(&["exec", "-t", &theirs, "sh", "-c", "[ -t 1 ] && hostname"])?;
+    ensure!(output == "to and fro", "cat printed {output:?}");
+    let output = docker(&["exec", "-t", &theirs, "sh", "-c", "[ -t 1 ] && hostname"])?;
     ensure!(
-        said.trim() == on_worker,
-        "the remote terminal printed {said:?}"
+        output.trim() == on_worker,
+        "the remote terminal printed {output:?}"
     );
     let failed = manager.docker_on_swarmr(&["exec", &theirs, "sh", "-c", "exit 7"])?;
     ensure!(failed.code == Some(7), "{failed:?}");
@@ -108,7 +110,7 @@ fn at_hand(hosts: &Hosts) -> Result<()> {
         "a container that belongs to no task was shown"
     );
 
-    from_elsewhere(manager, &theirs)?;
+    as_remote_client(manager, &theirs)?;
     let task = format!("clock.{}", worker.name());
     terminals(manager, &theirs, &task)?;
     files(manager, &task)?;
@@ -120,7 +122,7 @@ fn at_hand(hosts: &Hosts) -> Result<()> {
 }
 
 /// Repeats the checks over TCP as an operator, who can reach containers but not their hosts.
-fn from_elsewhere(manager: &Host, theirs: &str) -> Result<()> {
+fn as_remote_client(manager: &Host, theirs: &str) -> Result<()> {
     let make = "client create alice --role operator --output /run/alice";
     for words in ["swarm update --api-port 2376", make] {
         let words: Vec<&str> = words.split(' ').collect();
@@ -151,8 +153,8 @@ fn from_elsewhere(manager: &Host, theirs: &str) -> Result<()> {
         ("docker exec own echo own".to_owned(), "own"),
         ("docker rm -f own".to_owned(), "own"),
     ] {
-        let said = docker(&command)?.ok()?;
-        ensure!(said.contains(says), "{command}: {said}");
+        let output = docker(&command)?.ok()?;
+        ensure!(output.contains(says), "{command}: {output}");
     }
     for command in [
         format!("docker run --rm --privileged {IMAGE_TOOLS} true"),
@@ -185,7 +187,7 @@ fn terminals(manager: &Host, container: &str, task: &str) -> Result<()> {
         let mut terminal = Terminal::run(manager, &words, (31, 97))?;
         let explain = |terminal: &Terminal| format!("{words:?} says {:?}", terminal.said());
         let size = |terminal: &mut Terminal, size: &str| {
-            eventually("the terminal's size", PATIENCE, || {
+            eventually("the terminal's size", WAIT_LIMIT, || {
                 terminal.press("busybox stty size\n")?;
                 terminal.wait_for(size, std::time::Duration::from_secs(1))
             })
@@ -196,11 +198,11 @@ fn terminals(manager: &Host, container: &str, task: &str) -> Result<()> {
         // Ctrl-C must reach the command, not the client. The command owns the terminal before it
         // prints.
         terminal.press("sh -c 'echo sl\"\"eeps; exec sleep 600'\n")?;
-        terminal.wait_for("sleeps", PATIENCE)?;
+        terminal.wait_for("sleeps", WAIT_LIMIT)?;
         terminal.press("\u{3}")?;
         terminal.press("echo $((6 * 7)) left; exit 5\n")?;
-        terminal.wait_for("42 left", PATIENCE)?;
-        let code = terminal.code(PATIENCE)?;
+        terminal.wait_for("42 left", WAIT_LIMIT)?;
+        let code = terminal.code(WAIT_LIMIT)?;
         ensure!(code == Some(5), "{code:?}: {}", explain(&terminal));
     }
     Ok(())
@@ -244,7 +246,7 @@ fn ports(manager: &Host, task: &str, on_worker: &str) -> Result<()> {
         .ok()?;
     let words = ["swarmr", "service", "port-forward", task, "8181:81"];
     let forwarding = Terminal::run(manager, &words, (24, 80))?;
-    forwarding.wait_for("127.0.0.1:8181 -> ", PATIENCE)?;
+    forwarding.wait_for("127.0.0.1:8181 -> ", WAIT_LIMIT)?;
     for _ in 0..3 {
         let reply = manager.get(([127, 0, 0, 1], 8181), "/")?;
         ensure!(reply.text() == on_worker, "{reply:?}");
@@ -255,34 +257,35 @@ fn ports(manager: &Host, task: &str, on_worker: &str) -> Result<()> {
 /// Attaches to, waits for, stops, kills and restarts a container on another host. The service
 /// replaces it each time.
 fn lives(hosts: &Hosts, container: &str) -> Result<()> {
-    let (manager, worker) = (&hosts[0], &hosts[1]);
+    let manager = &hosts[0];
+    let worker = &hosts[1];
     let socket = "unix:///run/swarmr/docker.sock";
     let docker = |words: &[&str]| manager.docker_on_swarmr(words)?.ok();
     let at_terminal = |words: &[&str]| {
         let words = [&["docker", "--host", socket], words].concat();
         Terminal::run(manager, &words, (24, 80))
     };
-    let next = |former: &str| {
-        eventually("another container", PATIENCE, || {
+    let next = |previous: &str| {
+        eventually("another container", WAIT_LIMIT, || {
             let now = only(worker)?;
-            ensure!(now != former, "still the previous container");
+            ensure!(now != previous, "still the previous container");
             Ok(now)
         })
     };
     let mut attached = at_terminal(&["attach", container])?;
-    attached.wait_for("tick", PATIENCE)?;
+    attached.wait_for("tick", WAIT_LIMIT)?;
     let mut waiting = at_terminal(&["wait", container])?;
     docker(&["stop", "--time", "1", container])?;
-    waiting.wait_for("137", PATIENCE)?;
-    ensure!(waiting.code(PATIENCE)? == Some(0), "{}", waiting.said());
-    let code = attached.code(PATIENCE)?;
+    waiting.wait_for("137", WAIT_LIMIT)?;
+    ensure!(waiting.code(WAIT_LIMIT)? == Some(0), "{}", waiting.said());
+    let code = attached.code(WAIT_LIMIT)?;
     ensure!(code == Some(137), "{code:?}: {}", attached.said());
 
     let second = next(container)?;
     let mut waiting = at_terminal(&["wait", &second])?;
     docker(&["kill", "--signal", "KILL", &second])?;
-    waiting.wait_for("137", PATIENCE)?;
-    ensure!(waiting.code(PATIENCE)? == Some(0), "{}", waiting.said());
+    waiting.wait_for("137", WAIT_LIMIT)?;
+    ensure!(waiting.code(WAIT_LIMIT)? == Some(0), "{}", waiting.said());
     let third = next(&second)?;
     docker(&["restart", "--time", "1", &third])?;
     running(hosts, "clock", 2).map(drop)
@@ -292,18 +295,19 @@ fn lives(hosts: &Hosts, container: &str) -> Result<()> {
 fn events(manager: &Host, container: &str) -> Result<()> {
     let past = ["events", "--since", "10m", "--until", "0s"];
     let died = ["--filter", "event=die", "--format", "{{.Actor.ID}}"];
-    let told = manager.docker_on_swarmr(&[&past[..], &died].concat())?;
-    let told = told.ok()?;
-    ensure!(told.lines().any(|id| id == container), "{told}");
+    let output = manager.docker_on_swarmr(&[&past[..], &died].concat())?;
+    let output = output.ok()?;
+    ensure!(output.lines().any(|id| id == container), "{output}");
     let tasks = ["--filter", "type=task", "--filter", "service=clock"];
-    let told = manager.swarmr(&[&past[..], &tasks].concat())?.ok()?;
-    ensure!(told.contains("state.new=failed"), "{told}");
+    let output = manager.swarmr(&[&past[..], &tasks].concat())?.ok()?;
+    ensure!(output.contains("state.new=failed"), "{output}");
     Ok(())
 }
 
 /// The logs of both hosts are merged, and one host's remain available when the other is down.
 fn logs(hosts: &Hosts, on_worker: &str) -> Result<()> {
-    let (manager, worker) = (&hosts[0], &hosts[1]);
+    let manager = &hosts[0];
+    let worker = &hosts[1];
     let on_manager = format!("on-{}", manager.name());
     let read = |words: &[&str]| manager.docker_on_swarmr(&[&["service", "logs"], words].concat());
     let output = read(&["--timestamps", "--raw", "clock"])?.ok()?;
@@ -333,7 +337,7 @@ fn logs(hosts: &Hosts, on_worker: &str) -> Result<()> {
         .stderr(Stdio::piped())
         .spawn()?;
     worker.power_off()?;
-    let followed = eventually("the manager knows that a host is gone", PATIENCE, || {
+    let followed = eventually("the manager knows that a host is gone", WAIT_LIMIT, || {
         let status = manager
             .docker_on_swarmr(&["node", "ls", "--format", "{{.Status}}"])?
             .ok()?;

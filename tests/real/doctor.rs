@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 use testhosts::{Host, Hosts, IMAGE_WEB_1, eventually};
 
-use super::{PATIENCE, cluster, serve};
+use super::{WAIT_LIMIT, cluster, serve};
 
 const HELD: u16 = 8099;
 
@@ -36,7 +36,7 @@ fn external_changes_are_detected_and_repaired() {
 
 fn mended(hosts: &Hosts) -> Result<()> {
     serve(hosts, 4)?;
-    eventually("the network matches the desired state", PATIENCE, || {
+    eventually("the network matches the desired state", WAIT_LIMIT, || {
         let reports = doctor(&hosts[0], true)?;
         ensure!(parts(&reports, "Remaining").is_empty(), "{reports}");
         Ok(())
@@ -66,7 +66,7 @@ fn mended(hosts: &Hosts) -> Result<()> {
     for host in hosts.iter() {
         for _ in 0..8 {
             let address = SocketAddr::new(host.address().into(), 8080);
-            let reply = hosts.client().get(address, "/", PATIENCE)?;
+            let reply = hosts.client().get(address, "/", WAIT_LIMIT)?;
             ensure!(reply.status == 200, "{}: {}", host.name(), reply.status);
         }
     }
@@ -92,7 +92,7 @@ fn held(host: &Host) -> Result<()> {
     let wanted = (host.name().to_owned(), "port".to_owned());
     ensure!(parts(&found, "Found").contains(&wanted), "{found:#}");
     drop(program);
-    eventually("the port is published", PATIENCE, || {
+    eventually("the port is published", WAIT_LIMIT, || {
         let reports = doctor(host, false)?;
         ensure!(parts(&reports, "Remaining").is_empty(), "{reports:#}");
         Ok(())

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use socket2::{Domain, Protocol, Socket, Type};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, eventually};
 
-use super::{PATIENCE, cluster, running};
+use super::{WAIT_LIMIT, cluster, running};
 
 const CANARY: &str = "canary-in-the-clear";
 const ALL_PROTOCOLS: u16 = 3;
@@ -41,7 +41,7 @@ fn overheard(hosts: &Hosts) -> Result<()> {
             running(hosts, &format!("{network}-{name}"), 2)?;
         }
         let capture = Capture::start(&hosts[0], hosts[1].address())?;
-        eventually("both tasks answer", PATIENCE, || talk(&hosts[0], network))?;
+        eventually("both tasks answer", WAIT_LIMIT, || talk(&hosts[0], network))?;
         let packets = capture.end();
         let readable = holds(&packets, CANARY);
         println!(
@@ -95,7 +95,8 @@ impl Capture {
         })?;
         socket.set_read_timeout(Some(Duration::from_millis(50)))?;
         let stop = Arc::new(AtomicBool::new(false));
-        let (stopped, ends) = (stop.clone(), [host.address(), other]);
+        let stopped = stop.clone();
+        let ends = [host.address(), other];
         let thread = thread::spawn(move || listen(socket, ends, &stopped));
         Ok(Self { stop, thread })
     }

@@ -9,7 +9,7 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, eventually, image_archive};
 
 use super::registry::Registry;
 use super::routes::swarmr;
-use super::{PATIENCE, form_with_one_manager};
+use super::{WAIT_LIMIT, form_with_one_manager};
 
 const CREATE: &str =
     "swarmr service create --stop-grace-period 0s --update-monitor 100ms --network host";
@@ -128,7 +128,7 @@ fn tasks_get_log_rotation_and_oom_scores_and_unused_images_are_pruned() -> Resul
         };
         let before = images()?;
         swarmr(host, "service rm app")?;
-        eventually("the three images are unused", PATIENCE, || {
+        eventually("the three images are unused", WAIT_LIMIT, || {
             let listed = swarmr(host, "image prune --dry-run")?;
             ensure!(listed.lines().skip(1).count() == 3, "{listed}");
             Ok(())
@@ -229,7 +229,7 @@ fn extended_small_disks_outlast_many_releases_a_noisy_task_and_a_crash_loop() ->
         let first = cluster.sh("swarmr logs --raw --grep 'release 1$' app")?;
         ensure!(first == "release 1\nrelease 1", "{first}");
         cluster.sh("swarmr service rollback -q app && swarmr service rm crashing")?;
-        eventually("the cluster is healthy", PATIENCE, || {
+        eventually("the cluster is healthy", WAIT_LIMIT, || {
             let status = cluster.hosts[0].swarmr(&["status"])?;
             ensure!(status.stdout.contains("The cluster is healthy"), "{status}");
             Ok(())

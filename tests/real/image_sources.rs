@@ -9,7 +9,7 @@ use serde_json::json;
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Output, Setup, eventually, image_archive};
 
 use super::registry::Registry;
-use super::{PATIENCE, form};
+use super::{WAIT_LIMIT, form};
 
 const CREATE: &str = "service create -q --mode global --stop-grace-period 1s --update-monitor 100ms \
                       --update-parallelism 0 --network host";
@@ -81,7 +81,7 @@ impl Scene {
             "--format",
             "{{.Label \"build\"}}",
         ];
-        eventually(&format!("{service} runs {build}"), PATIENCE, || {
+        eventually(&format!("{service} runs {build}"), WAIT_LIMIT, || {
             let builds = self.hosts.each(|host| host.docker(&list)?.ok())?;
             ensure!(builds == [build; 3], "{builds:?}");
             Ok(())
@@ -115,7 +115,9 @@ fn scenario(steps: fn(&Scene) -> Result<()>) {
 #[test]
 fn local_builds_reach_all_hosts_and_are_not_replaced_by_the_registry() {
     scenario(|scene| {
-        let (image, first, third) = (&scene.image, &scene.hosts[0], &scene.hosts[2]);
+        let image = &scene.image;
+        let first = &scene.hosts[0];
+        let third = &scene.hosts[2];
         scene.publish(1)?;
         first.load_images(&image_archive()?)?;
         Scene::build(first, image, "one")?;
@@ -201,7 +203,8 @@ fn tags_follow_the_registry_and_an_outage_is_reported() {
 #[test]
 fn transfers_keep_the_registry_digest_and_respect_the_platform() {
     scenario(|scene| {
-        let (image, first) = (&scene.image, &scene.hosts[0]);
+        let image = &scene.image;
+        let first = &scene.hosts[0];
         let pull = |host: &Host, platform: &str| {
             let address = image.split('/').next().context("a registry")?;
             host.docker(&["login", "-u", "ann", "-p", "correct-horse", address])?
@@ -222,7 +225,7 @@ fn transfers_keep_the_registry_digest_and_respect_the_platform() {
         // Only the third host's copy is left, and its daemon has to remember the digest.
         scene.swarmr("service rm web")?;
         for host in scene.hosts.iter().take(2) {
-            eventually("the images are removed", PATIENCE, || {
+            eventually("the images are removed", WAIT_LIMIT, || {
                 host.docker(&["image", "prune", "--all", "--force"])?.ok()?;
                 let left = host.docker(&["images", "--all", "--quiet"])?.ok()?;
                 ensure!(left.is_empty(), "{left}");

@@ -6,7 +6,7 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Output, Setup, eventually};
 
-use super::PATIENCE;
+use super::WAIT_LIMIT;
 
 const STACK: &str = r#"
 version: "3.8"
@@ -47,7 +47,8 @@ fn services_move_from_dockers_swarm_beside_it() {
 }
 
 fn go_over(hosts: &Hosts) -> Result<()> {
-    let (one, two) = (&hosts[0], &hosts[1]);
+    let one = &hosts[0];
+    let two = &hosts[1];
     old_swarm(one, two)?;
     new_cluster(hosts)?;
     let bystander = theirs(hosts, "other")?;
@@ -121,7 +122,7 @@ fn old_swarm(one: &Host, two: &Host) -> Result<()> {
         .chain([IMAGE_TOOLS, "sleep", "1000000"])
         .collect();
     one.docker(&other)?.ok()?;
-    eventually("Docker's Swarm runs them", PATIENCE, || {
+    eventually("Docker's Swarm runs them", WAIT_LIMIT, || {
         for service in ["shop_web", "shop_data", "other"] {
             let running = containers([one, two], service, false)?.len();
             ensure!(running == 1, "{running} of {service}");
@@ -132,7 +133,8 @@ fn old_swarm(one: &Host, two: &Host) -> Result<()> {
 
 fn new_cluster(hosts: &Hosts) -> Result<()> {
     hosts.each(|host| host.start_daemon(&["--alongside-swarm"]))?;
-    let (one, two) = (&hosts[0], &hosts[1]);
+    let one = &hosts[0];
+    let two = &hosts[1];
     let address = one.address().to_string();
     one.swarmr(&["init", "--alongside-swarm", "--advertise-addr", &address])?
         .ok()?;

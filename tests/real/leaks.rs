@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, eventually};
 
-use super::{PATIENCE, form, ports_answer, running, serve};
+use super::{WAIT_LIMIT, form, ports_answer, running, serve};
 
 /// Named commands that dump all host state that swarmr's networks modify. Values that change by
 /// themselves (handles, packet counters, ages) are omitted.
@@ -53,7 +53,7 @@ fn dump(host: &Host) -> Result<Dump> {
 
 /// Waits until a host's state equals `before`.
 fn clean(host: &Host, before: &Dump) -> Result<()> {
-    eventually("nothing is left", PATIENCE, || {
+    eventually("nothing is left", WAIT_LIMIT, || {
         for (name, now) in dump(host)? {
             let was = &before[name];
             ensure!(
@@ -130,7 +130,7 @@ fn nothing_is_left(hosts: &Hosts) -> Result<()> {
     running(hosts, "web", 0)?;
     running(hosts, "shell", 0)?;
     for network in ["front", "back", "app"] {
-        eventually("the network is free", PATIENCE, || {
+        eventually("the network is free", WAIT_LIMIT, || {
             docker(&["network", "rm", network])
         })?;
     }

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
-use crate::real::{PATIENCE, cluster};
+use crate::real::{WAIT_LIMIT, cluster};
 
 /// Memory that the test container holds. It fits in the container's `/dev/shm`.
 const HELD_BYTES: u64 = 60_000_000;
@@ -26,12 +26,14 @@ fn create(host: &Host, name: &str, flags: &[&str], script: &str) -> Result<()> {
 }
 
 fn seen(hosts: &Hosts) -> Result<()> {
-    let (here, burning, holding) = (&hosts[0], &hosts[1], &hosts[2]);
+    let here = &hosts[0];
+    let burning = &hosts[1];
+    let holding = &hosts[2];
     let burn = "while :; do :; done";
     create(burning, "burner", &["--limit-cpu", "0.5"], burn)?;
     let hold = format!("head -c {HELD_BYTES} /dev/zero >/dev/shm/held; exec sleep 1000000");
     create(holding, "holder", &[], &hold)?;
-    eventually("both are seen", PATIENCE, || {
+    eventually("both are seen", WAIT_LIMIT, || {
         let top = here.swarmr(&["top", "--json"])?.ok()?;
         let report: Value = serde_json::from_str(&top)?;
         let burner = task_of(&report, "burner", burning)?;

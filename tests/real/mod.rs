@@ -41,7 +41,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Apps, Host, Hosts, Probe, Setup, WEB_PORT, Window, eventually};
 
 /// How long anything here may take before it counts as not happening.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_LIMIT: Duration = Duration::from_secs(60);
 /// Requests a second of a stream.
 const RATE: u32 = 50;
 
@@ -77,7 +77,7 @@ fn form_with_one_manager(hosts: &Hosts) -> Result<()> {
     for host in hosts.iter().skip(1) {
         join_as(manager, host, "worker")?;
     }
-    eventually("all nodes are ready", PATIENCE, || {
+    eventually("all nodes are ready", WAIT_LIMIT, || {
         manager.swarmr_api()?.at_rest(hosts.iter().count(), 1)
     })
 }
@@ -117,7 +117,7 @@ fn shorten_conntrack_timeout(hosts: &Hosts) -> Result<()> {
 fn running(hosts: &Hosts, service: &str, count: usize) -> Result<Vec<usize>> {
     eventually(
         &format!("{count} containers of {service}"),
-        PATIENCE,
+        WAIT_LIMIT,
         || {
             let each = hosts
                 .iter()
@@ -135,7 +135,7 @@ fn recorded_as_running(manager: &Host, service: &str, count: usize) -> Result<()
     let api = manager.swarmr_api()?;
     let service_id = &api.get(&format!("/services/{service}"))?["ID"];
     let what = format!("{count} tasks of {service} are recorded as running");
-    eventually(&what, PATIENCE, || {
+    eventually(&what, WAIT_LIMIT, || {
         let tasks = api.get("/tasks")?;
         let tasks = tasks.as_array().context("no list of tasks")?;
         let states: Vec<_> = tasks
@@ -160,7 +160,7 @@ fn published(hosts: &Hosts, wanted: impl Fn(&Host) -> bool) -> Vec<SocketAddr> {
 fn serve(hosts: &Hosts, replicas: usize) -> Result<()> {
     hosts[0].create_web(replicas)?;
     running(hosts, "web", replicas)?;
-    Apps::new(hosts.iter(), 80).wait(replicas, PATIENCE)?;
+    Apps::new(hosts.iter(), 80).wait(replicas, WAIT_LIMIT)?;
     recorded_as_running(&hosts[0], "web", replicas)?;
     ports_answer(hosts)
 }
@@ -169,7 +169,7 @@ fn serve(hosts: &Hosts, replicas: usize) -> Result<()> {
 /// it to load balancing.
 fn ports_answer(hosts: &Hosts) -> Result<()> {
     for target in published(hosts, |_| true) {
-        eventually("the published port answers", PATIENCE, || {
+        eventually("the published port answers", WAIT_LIMIT, || {
             hosts.client().get(target, "/", Duration::from_secs(2))
         })?;
     }
@@ -178,7 +178,7 @@ fn ports_answer(hosts: &Hosts) -> Result<()> {
 
 /// Waits for a leader and returns it. A busy machine can cause an election at any time.
 fn leader(hosts: &Hosts) -> Result<&Host> {
-    eventually("there is a leader", PATIENCE, || {
+    eventually("there is a leader", WAIT_LIMIT, || {
         let address = hosts[0].swarmr_api()?.leader()?.to_string();
         let leader = hosts.by_address(&address);
         leader.with_context(|| format!("no host has the leader's address {address}"))
@@ -190,7 +190,7 @@ fn leader(hosts: &Hosts) -> Result<&Host> {
 /// says nothing about swarmr.
 fn dense_stream(hosts: &Hosts, wanted: impl Fn(&Host) -> bool) -> Result<Probe> {
     let probe = Probe::start(hosts.client(), published(hosts, wanted), 1000)?.at_most_under_way(8);
-    eventually("requests are answered", PATIENCE, || all_answered(&probe))?;
+    eventually("requests are answered", WAIT_LIMIT, || all_answered(&probe))?;
     Ok(probe)
 }
 

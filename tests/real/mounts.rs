@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, IMAGE_TOOLS, eventually};
 
-use super::PATIENCE;
+use super::WAIT_LIMIT;
 
 /// Creates a service with mounts that is pinned to this host.
 fn create(host: &Host, name: &str, mounts: &[&str]) -> Result<()> {
@@ -23,7 +23,7 @@ pub(super) fn are_made_or_explained(host: &Host) -> Result<()> {
     create(host, "mounted", &[volume, scratch, bind])?;
     let look =
         "set -e; cat /proc/mounts; busybox stat -c '%n %a' /data /scratch; cat /host/hostname";
-    let seen = eventually("the container", PATIENCE, || {
+    let seen = eventually("the container", WAIT_LIMIT, || {
         host.swarmr(&["service", "exec", "mounted", "sh", "-c", look])?
             .ok()
     })?;
@@ -53,7 +53,7 @@ pub(super) fn are_made_or_explained(host: &Host) -> Result<()> {
         "{{.Error}}",
         "lost",
     ];
-    eventually("the reason", PATIENCE, || {
+    eventually("the reason", WAIT_LIMIT, || {
         let errors = host.docker_on_swarmr(&errors)?.ok()?;
         let wanted = "bind mount source /srv/nowhere does not exist on this node";
         ensure!(errors.contains(wanted), "{errors}");
@@ -63,7 +63,7 @@ pub(super) fn are_made_or_explained(host: &Host) -> Result<()> {
         host.docker_on_swarmr(&["service", "rm", service])?.ok()?;
     }
     // Wait for their removal, because a later check of another service's log counts containers.
-    eventually("their end", PATIENCE, || {
+    eventually("their end", WAIT_LIMIT, || {
         let left = host.service_containers("mounted")?;
         ensure!(left.is_empty(), "{left:?}");
         Ok(())

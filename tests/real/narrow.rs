@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Hosts, IMAGE_TOOLS, Setup, eventually};
 
-use super::{PATIENCE, form, running};
+use super::{WAIT_LIMIT, form, running};
 
 /// The link's MTU, in bytes.
 const MTU: u16 = 1400;
@@ -52,7 +52,7 @@ fn transferred(hosts: &Hosts) -> Result<()> {
                 "for task in $(getent ahostsv4 tasks.{network} | cut -d' ' -f1 | sort -u); do \
                  busybox timeout 5 nc $task 9000 </dev/null | wc -c; done"
             );
-            eventually("all of it arrives", PATIENCE, || {
+            eventually("all of it arrives", WAIT_LIMIT, || {
                 let got = host.docker(&["exec", own, "sh", "-c", &script])?.ok()?;
                 let got: Vec<&str> = got.split_whitespace().collect();
                 ensure!(

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, eventually};
 
-use super::{PATIENCE, cluster, running};
+use super::{WAIT_LIMIT, cluster, running};
 
 #[test]
 fn a_service_is_reached_by_name_by_address_and_on_every_host() {
@@ -56,9 +56,9 @@ fn reached(hosts: &Hosts) -> Result<()> {
         let mut seen = std::collections::BTreeSet::new();
         eventually(
             &format!("answers of all six tasks on {address}"),
-            PATIENCE,
+            WAIT_LIMIT,
             || {
-                let reply = client.get(address, "/", PATIENCE)?;
+                let reply = client.get(address, "/", WAIT_LIMIT)?;
                 ensure!(
                     reply.word("client") == Some(client.address().to_string()),
                     "it saw {}",

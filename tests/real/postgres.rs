@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, eventually};
 
 use super::timed::losses::nodes_ready;
-use super::{PATIENCE, cluster};
+use super::{WAIT_LIMIT, cluster};
 
 const IMAGE: &str = "postgres-test";
 /// Appends a row's number to a file only after its commit was acknowledged.
@@ -43,7 +43,8 @@ fn no_committed_row_is_ever_missing() {
 
 impl Scene<'_> {
     fn run(&self) -> Result<()> {
-        let (home, target) = (&self.hosts[1], &self.hosts[2]);
+        let home = &self.hosts[1];
+        let target = &self.hosts[2];
         self.deploy(home)?;
         self.check("the start", home)?;
 
@@ -61,7 +62,7 @@ impl Scene<'_> {
         }
 
         home.stop_daemon()?;
-        eventually("the node is unreachable", PATIENCE, || {
+        eventually("the node is unreachable", WAIT_LIMIT, || {
             let status = self.swarmr(&format!(
                 "node inspect --format {{{{.Status.State}}}} {}",
                 home.name()
@@ -168,7 +169,7 @@ impl Scene<'_> {
 
     fn writes_continue(&self) -> Result<()> {
         let before = self.committed().len();
-        eventually("more rows are committed", PATIENCE, || {
+        eventually("more rows are committed", WAIT_LIMIT, || {
             ensure!(self.committed().len() >= before + 5, "{before} rows so far");
             Ok(())
         })

@@ -182,12 +182,14 @@ fn answer(client: &TcpStream, pages: &Mutex<Pages>, delay: Duration) -> Result<(
         }
     }
     let mut words = request.split(' ');
-    let (method, path) = (words.next(), words.next().unwrap_or_default());
+    let method = words.next();
+    let path = words.next().unwrap_or_default();
     if method == Some("GET") && path.contains("/blobs/") {
         thread::sleep(delay);
     }
     let pages = pages.lock().unwrap();
-    let (page, is_failing) = (pages.get(path).cloned(), pages.is_empty());
+    let page = pages.get(path).cloned();
+    let is_failing = pages.is_empty();
     drop(pages);
     let (status, kind, content) = match &page {
         _ if is_failing => ("500 Internal Server Error", "text/plain", &b""[..]),

@@ -13,7 +13,7 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, Output, Probe, Setup, eventually, imag
 
 use super::registry::{LOGIN, Registry};
 use super::routes::swarmr;
-use super::{PATIENCE, cluster, init};
+use super::{WAIT_LIMIT, cluster, init};
 
 const IMAGE: &str = "postgres-test";
 const PSQL: &str = "psql -h db -U postgres -qAt -v ON_ERROR_STOP=1";
@@ -171,7 +171,7 @@ impl Shop {
     }
 
     fn wait_for(&self, number: u32) -> Result<()> {
-        eventually(&format!("release {number} serves"), PATIENCE, || {
+        eventually(&format!("release {number} serves"), WAIT_LIMIT, || {
             ensure!(self.served() == Some(number), "{:?} does", self.served());
             Ok(())
         })
@@ -266,12 +266,12 @@ fn a_request_in_flight_gets_the_drain_timeout() -> Result<()> {
         .collect();
     host.swarmr(&words)?.ok()?;
     let during_update = |seconds: u32, options: &str| -> Result<Output> {
-        eventually("the route answers", PATIENCE, || {
+        eventually("the route answers", WAIT_LIMIT, || {
             slow_request(host, 0)?.ok()
         })?;
         std::thread::scope(|scope| {
             let request = scope.spawn(|| slow_request(host, seconds));
-            eventually("the request has arrived", PATIENCE, || {
+            eventually("the request has arrived", WAIT_LIMIT, || {
                 ensure!(
                     host.processes()
                         .iter()

@@ -7,7 +7,7 @@ use std::thread;
 use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, eventually};
 
-use super::{PATIENCE, form};
+use super::{WAIT_LIMIT, form};
 
 /// Exits with 0 on SIGTERM, and by itself once `/dev/shm/done` exists.
 const SCRIPT: &str = "trap 'exit 0' TERM; until [ -e /dev/shm/done ]; do busybox sleep 0.1; done";
@@ -21,7 +21,7 @@ fn create(host: &Host, name: &str, flags: &str, image: &str) -> Result<()> {
 
 /// Waits until the states of the service's tasks, sorted, are `want`.
 fn reaches(host: &Host, service: &str, want: &[&str]) -> Result<()> {
-    eventually(&format!("{service} has {want:?}"), PATIENCE, || {
+    eventually(&format!("{service} has {want:?}"), WAIT_LIMIT, || {
         let words = ["service", "ps", "--format", "{{.CurrentState}}", service];
         let listed = host.swarmr(&words)?.ok()?;
         let mut states: Vec<_> = listed
@@ -154,7 +154,7 @@ fn a_daemon_that_starts_before_its_engine_keeps_its_tasks() -> Result<()> {
         // The new name shows when the leader has recorded the new daemon's description.
         host.sh("hostname renamed")?.ok()?;
         host.start_daemon(&[])?;
-        eventually("the node is described again", PATIENCE, || {
+        eventually("the node is described again", WAIT_LIMIT, || {
             let hostname = inspect("{{.Description.Hostname}}")?;
             ensure!(hostname == "renamed", "its name is {hostname}");
             Ok(())

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, eventually};
 
-use super::{PATIENCE, init, join_as, running};
+use super::{WAIT_LIMIT, init, join_as, running};
 
 const CANARY: &str = "correct-horse-battery-staple";
 /// `CANARY` in base64.
@@ -65,7 +65,9 @@ fn a_secret_has_its_owner_when_the_engine_remaps_users() -> Result<()> {
 }
 
 fn search(hosts: &Hosts) -> Result<()> {
-    let (manager, worker, idle) = (&hosts[0], &hosts[1], &hosts[2]);
+    let manager = &hosts[0];
+    let worker = &hosts[1];
+    let idle = &hosts[2];
     hosts.each(|host| host.start_daemon(&[]))?;
     init(manager)?;
     for host in [worker, idle] {
@@ -106,7 +108,7 @@ fn search(hosts: &Hosts) -> Result<()> {
     ensure!(has_it(worker)? == container, "the container is replaced");
 
     manager.docker_on_swarmr(&["service", "rm", "app"])?.ok()?;
-    eventually("it is gone with the task", PATIENCE, || {
+    eventually("it is gone with the task", WAIT_LIMIT, || {
         ensure!(!worker.path("/var/lib/swarmr/memory")?.exists());
         Ok(())
     })?;

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, eventually};
 
-use super::{PATIENCE, cluster_with_one_manager, running};
+use super::{WAIT_LIMIT, cluster_with_one_manager, running};
 
 /// Published ports of the service on its own network, and of the one on the ingress network.
 const PORTS: [u16; 2] = [8080, 8081];
@@ -60,13 +60,13 @@ fn by_service_address(hosts: &Hosts) -> Result<()> {
             };
             let script = format!("wget -qO- {url}");
             let mut seen = BTreeMap::new();
-            eventually(&format!("{family} reaches both"), PATIENCE, || {
-                let said = host.docker(&["exec", &tools.id, "sh", "-c", &script])?;
-                let said = said.ok()?;
-                let server = names.get(&word(&said, "host")?).context("a stranger")?;
+            eventually(&format!("{family} reaches both"), WAIT_LIMIT, || {
+                let output = host.docker(&["exec", &tools.id, "sh", "-c", &script])?;
+                let output = output.ok()?;
+                let server = names.get(&word(&output, "host")?).context("a stranger")?;
                 seen.insert(
                     *server == host.name(),
-                    word(&said, "client")?.parse::<IpAddr>()?,
+                    word(&output, "client")?.parse::<IpAddr>()?,
                 );
                 ensure!(seen.len() == 2, "so far {seen:?}");
                 Ok(())
@@ -90,17 +90,21 @@ fn by_published_port(hosts: &Hosts) -> Result<()> {
         for host in hosts.iter() {
             for (to, ours) in addresses(host).into_iter().zip(ours) {
                 let mut seen = BTreeMap::new();
-                eventually(&format!("{to} port {port} reaches both"), PATIENCE, || {
-                    let reply = client.get(SocketAddr::new(to, port), "/", PATIENCE)?;
-                    let server = names
-                        .get(&word(&reply.text(), "host")?)
-                        .context("a stranger")?;
-                    let client = word(&reply.text(), "client")?.parse::<IpAddr>()?;
-                    seen.insert(*server == host.name(), client);
-                    ensure!(client == ours, "it saw {client} instead of {ours}");
-                    ensure!(seen.len() == 2, "so far {seen:?}");
-                    Ok(())
-                })?;
+                eventually(
+                    &format!("{to} port {port} reaches both"),
+                    WAIT_LIMIT,
+                    || {
+                        let reply = client.get(SocketAddr::new(to, port), "/", WAIT_LIMIT)?;
+                        let server = names
+                            .get(&word(&reply.text(), "host")?)
+                            .context("a stranger")?;
+                        let client = word(&reply.text(), "client")?.parse::<IpAddr>()?;
+                        seen.insert(*server == host.name(), client);
+                        ensure!(client == ours, "it saw {client} instead of {ours}");
+                        ensure!(seen.len() == 2, "so far {seen:?}");
+                        Ok(())
+                    },
+                )?;
                 tell(&format!("published port of {service}"), &seen);
             }
         }
@@ -138,13 +142,13 @@ fn at_one_address(hosts: &Hosts) -> Result<()> {
     running(hosts, "one", 1)?;
     let client = hosts.client();
     let at = |host: &Host| SocketAddr::new(host.address().into(), ONE_ADDRESS);
-    eventually("it answers there", PATIENCE, || {
-        let reply = client.get(at(&hosts[0]), "/", PATIENCE)?;
+    eventually("it answers there", WAIT_LIMIT, || {
+        let reply = client.get(at(&hosts[0]), "/", WAIT_LIMIT)?;
         let seen = word(&reply.text(), "client")?;
         ensure!(seen == client.address().to_string(), "it saw {seen}");
         Ok(())
     })?;
-    let elsewhere = client.get(at(&hosts[1]), "/", PATIENCE);
+    let elsewhere = client.get(at(&hosts[1]), "/", WAIT_LIMIT);
     ensure!(elsewhere.is_err(), "the other host answers too");
     Ok(())
 }
@@ -178,12 +182,19 @@ fn by_a_header(hosts: &Hosts) -> Result<()> {
         ];
         for (to, (family, from)) in addresses(host).into_iter().zip(families) {
             let begin = format!("PROXY {family} {from} {to} ");
-            eventually("the server receives the client's address", PATIENCE, || {
-                let said = client.get(SocketAddr::new(to, HEADER), "/", PATIENCE)?;
-                let said = said.text();
-                ensure!(said.starts_with(&begin), "{said:?} instead of {begin:?}");
-                Ok(())
-            })?;
+            eventually(
+                "the server receives the client's address",
+                WAIT_LIMIT,
+                || {
+                    let output = client.get(SocketAddr::new(to, HEADER), "/", WAIT_LIMIT)?;
+                    let output = output.text();
+                    ensure!(
+                        output.starts_with(&begin),
+                        "{output:?} instead of {begin:?}"
+                    );
+                    Ok(())
+                },
+            )?;
             println!("header by {to}: {from}");
         }
     }
@@ -212,13 +223,13 @@ fn container(host: &Host, service: &str) -> Result<Container> {
     let id = host.service_containers(service)?;
     let id = id.into_iter().next().context("no container")?;
     let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}} {{.GlobalIPv6Address}}{{end}}";
-    let said = host.docker(&["inspect", "--format", format, &id])?.ok()?;
-    let words: Vec<IpAddr> = said.split_whitespace().flat_map(str::parse).collect();
+    let output = host.docker(&["inspect", "--format", format, &id])?.ok()?;
+    let words: Vec<IpAddr> = output.split_whitespace().flat_map(str::parse).collect();
     let addresses = words.try_into();
     Ok(Container {
         addresses: addresses
             .ok()
-            .with_context(|| format!("not two of each: {said}"))?,
+            .with_context(|| format!("not two of each: {output}"))?,
         id,
     })
 }

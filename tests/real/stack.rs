@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, eventually};
 
-use super::{PATIENCE, cluster, running};
+use super::{WAIT_LIMIT, cluster, running};
 
 /// Forbids one call, so that it is seen to be in force.
 const PROFILE: &str = r#"{"defaultAction": "SCMP_ACT_ALLOW",
@@ -64,8 +64,8 @@ fn look(hosts: &Hosts) -> Result<()> {
     fs::write(&file, FILE.replace("/dev/vda", device.trim()))?;
     fs::write(file.with_file_name("profile.json"), PROFILE)?;
     let deploy = ["stack", "deploy", "--wait", "-c", "/root/stack.yml", "app"];
-    let said = host.swarmr(&deploy)?.ok()?;
-    ensure!(!said.contains("ignored"), "{said}");
+    let output = host.swarmr(&deploy)?.ok()?;
+    ensure!(!output.contains("ignored"), "{output}");
     running(hosts, "app_open", 1)?;
     running(hosts, "app_closed", 1)?;
     let image = "--format={{.Spec.TaskTemplate.ContainerSpec.Image}}";
@@ -80,7 +80,7 @@ fn look(hosts: &Hosts) -> Result<()> {
     is_closed(host)?;
     is_privileged(host)?;
     host.swarmr(&["stack", "rm", "app"])?.ok()?;
-    eventually("its containers are gone", PATIENCE, || {
+    eventually("its containers are gone", WAIT_LIMIT, || {
         ensure!(host.containers(None)?.is_empty());
         Ok(())
     })
@@ -90,7 +90,8 @@ fn look(hosts: &Hosts) -> Result<()> {
 fn is_open(host: &Host) -> Result<()> {
     for namespace in ["net", "pid", "ipc", "uts", "cgroup"] {
         let link = format!("readlink /proc/self/ns/{namespace}");
-        let (there, here) = (inside(host, "app_open", &link)?, host.sh(&link)?.ok()?);
+        let there = inside(host, "app_open", &link)?;
+        let here = host.sh(&link)?.ok()?;
         ensure!(
             there.trim() == here.trim(),
             "{namespace}: {there} and {here}"
@@ -105,13 +106,13 @@ fn is_privileged(host: &Host) -> Result<()> {
     let create = "service create --detach --no-resolve-image --name root --privileged tools";
     let words: Vec<&str> = create.split(' ').collect();
     host.swarmr(&words)?.ok()?;
-    eventually("the engine received the setting", PATIENCE, || {
+    eventually("the engine received the setting", WAIT_LIMIT, || {
         let filter = "--filter=label=com.docker.swarm.service.name=root";
         let containers = host.docker(&["ps", "-aq", filter])?.ok()?;
         let container = containers.lines().next().context("no container yet")?;
         let format = "--format={{.HostConfig.Privileged}}";
-        let said = host.docker(&["inspect", format, container])?.ok()?;
-        ensure!(said.trim() == "true", "{said}");
+        let output = host.docker(&["inspect", format, container])?.ok()?;
+        ensure!(output.trim() == "true", "{output}");
         Ok(())
     })?;
     host.swarmr(&["service", "rm", "root"])?.ok().map(drop)
@@ -187,6 +188,6 @@ fn inside(host: &Host, service: &str, command: &str) -> Result<String> {
     let containers = host.service_containers(service)?;
     let container = containers.first().context("no container")?;
     let script = format!("{COMMANDS}{command}");
-    let said = host.docker(&["exec", container, "sh", "-c", &script])?;
-    said.ok().with_context(|| command.to_owned())
+    let output = host.docker(&["exec", container, "sh", "-c", &script])?;
+    output.ok().with_context(|| command.to_owned())
 }

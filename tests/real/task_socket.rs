@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use testhosts::http::Api;
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, eventually};
 
-use super::{PATIENCE, bear_restarts, init, join_as, running};
+use super::{WAIT_LIMIT, bear_restarts, init, join_as, running};
 
 const USUAL: &str = "/var/run/docker.sock";
 const OWN: &str = "/run/swarmr/docker.sock";
@@ -33,7 +33,7 @@ fn create(manager: &Host, name: &str, source: &str, flags: &str) -> Result<Strin
 }
 
 fn container(host: &Host, service: &str) -> Result<String> {
-    eventually(&format!("a container of {service}"), PATIENCE, || {
+    eventually(&format!("a container of {service}"), WAIT_LIMIT, || {
         host.service_containers(service)?.pop().context("none runs")
     })
 }
@@ -51,7 +51,7 @@ fn count(api: &Api, path: &str) -> Result<usize> {
 }
 
 fn sees_the_cluster(host: &Host, container: &str) -> Result<()> {
-    eventually("the container sees the services", PATIENCE, || {
+    eventually("the container sees the services", WAIT_LIMIT, || {
         ensure!(count(&api_in(host, container)?, "/services")? > 0);
         Ok(())
     })
@@ -70,7 +70,8 @@ fn a_task_gets_the_cluster_where_it_mounts_the_engine() {
 }
 
 fn gets_the_cluster(hosts: &Hosts) -> Result<()> {
-    let (manager, worker) = (&hosts[0], &hosts[1]);
+    let manager = &hosts[0];
+    let worker = &hosts[1];
     hosts.each(|host| host.start_daemon(&[]))?;
     init(manager)?;
     join_as(manager, worker, "worker")?;
@@ -80,8 +81,10 @@ fn gets_the_cluster(hosts: &Hosts) -> Result<()> {
     ensure!(!warnings.contains("docker.sock"), "{warnings}");
     create(manager, "own", OWN, on_manager)?;
     create(manager, "bare", &format!("{USUAL},bare-engine"), on_manager)?;
-    let (agent, remote) = (container(manager, "agent")?, container(worker, "agent")?);
-    let (own, bare) = (container(manager, "own")?, container(manager, "bare")?);
+    let agent = container(manager, "agent")?;
+    let remote = container(worker, "agent")?;
+    let own = container(manager, "own")?;
+    let bare = container(manager, "bare")?;
 
     let api = api_in(manager, &agent)?;
     ensure!(count(&api, "/services")? == 3 && count(&api, "/containers/json")? == 3);
@@ -119,7 +122,7 @@ fn gets_the_cluster(hosts: &Hosts) -> Result<()> {
     let update = "service update --detach --no-resolve-image --env-add A=1 bare";
     let update: Vec<&str> = update.split(' ').collect();
     manager.docker_on_swarmr(&update)?.ok()?;
-    eventually("the next task", PATIENCE, || {
+    eventually("the next task", WAIT_LIMIT, || {
         let next = container(manager, "bare")?;
         ensure!(next != bare, "it is not replaced");
         sees_the_bare_engine(manager, &next)
@@ -127,7 +130,7 @@ fn gets_the_cluster(hosts: &Hosts) -> Result<()> {
 
     worker.swarmr(&["leave"])?.ok()?;
     manager.swarmr(&["service", "rm", "agent"])?.ok()?;
-    eventually("the sockets are removed", PATIENCE, || {
+    eventually("the sockets are removed", WAIT_LIMIT, || {
         hosts.each(|host| {
             ensure!(!host.path(TASK_SOCKETS)?.exists(), "on {}", host.name());
             Ok(())

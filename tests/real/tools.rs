@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, Probe, WEB_PORT, eventually};
 
-use super::{PATIENCE, RATE, all_answered, bear_restarts, cluster, published, running};
+use super::{RATE, WAIT_LIMIT, all_answered, bear_restarts, cluster, published, running};
 
 const TRAEFIK: &str = include_str!("tools/traefik.yml");
 
@@ -35,7 +35,8 @@ fn compose_reaches_a_service_on_an_external_overlay() {
 }
 
 fn compose_up(hosts: &Hosts) -> Result<()> {
-    let (host, other) = (&hosts[0], &hosts[1]);
+    let host = &hosts[0];
+    let other = &hosts[1];
     docker(host, "network create --driver overlay --attachable shared")?;
     let place = format!(
         "--network shared --constraint node.hostname=={}",
@@ -62,7 +63,7 @@ fn compose_up(hosts: &Hosts) -> Result<()> {
     };
 
     compose("up --detach")?;
-    eventually("the service answers by name", PATIENCE, || {
+    eventually("the service answers by name", WAIT_LIMIT, || {
         let page = compose("exec -T client busybox timeout 5 wget -qO- http://web/")?;
         ensure!(page.contains("version=1"), "{page}");
         Ok(())
@@ -102,7 +103,7 @@ fn traefik(hosts: &Hosts) -> Result<()> {
     let deploy = "stack deploy --resolve-image never --compose-file";
     docker(host, &format!("{deploy} {} edge", file.display()))?;
     let serves = |path: &str, version: &str| {
-        eventually(&format!("{path} has version {version}"), PATIENCE, || {
+        eventually(&format!("{path} has version {version}"), WAIT_LIMIT, || {
             let reply = host.get((host.address(), WEB_PORT), path)?;
             ensure!(
                 reply.word("version").as_deref() == Some(version),
@@ -133,7 +134,7 @@ fn traefik(hosts: &Hosts) -> Result<()> {
     // Traefik must keep its routes when it polls in vain.
     eventually(
         "Traefik reports that the daemon is unreachable",
-        PATIENCE,
+        WAIT_LIMIT,
         || {
             let log = host.docker(&["logs", &proxy[0]])?.ok()?;
             ensure!(log.contains("Cannot connect to the Docker daemon"), "{log}");

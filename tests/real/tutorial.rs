@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_WEB_1, IMAGE_WEB_2, Setup, eventually, image_archive};
 
-use super::{PATIENCE, running};
+use super::{WAIT_LIMIT, running};
 
 const PAGE: &str = include_str!("../../docs/tutorial.md");
 
@@ -83,7 +83,8 @@ fn the_tutorial_works_as_written() -> Result<()> {
 
 /// Returns the page's scripts. Fails unless its blocks, except sample output, are exactly those of [`STEPS`].
 fn scripts(page: &str) -> Result<Vec<String>> {
-    let (mut names, mut scripts) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut scripts = Vec::new();
     let mut lines = page.lines();
     let mut name = None;
     while let Some(line) = lines.next() {
@@ -184,7 +185,7 @@ fn rows(table: &str, cells: &[&str]) -> usize {
 
 /// Waits until `node ls` shows that many ready nodes and managers.
 fn nodes(hosts: &Hosts, ready: usize, managers: usize) -> Result<()> {
-    eventually("the nodes have their roles", PATIENCE, || {
+    eventually("the nodes have their roles", WAIT_LIMIT, || {
         let table = shell(&hosts[0], "swarmr node ls")?;
         let found = ["Ready", "Leader", "Reachable"].map(|cell| rows(&table, &[cell]));
         ensure!(found == [ready, 1, managers - 1], "{table}");
@@ -234,7 +235,7 @@ fn deployed(hosts: &Hosts, output: &str) -> Result<()> {
 /// Waits until the three web replicas run and port 8081 of every node responds with `version`.
 fn web_serves(hosts: &Hosts, version: &str) -> Result<()> {
     running(hosts, "shop_web", 3)?;
-    eventually("every node serves port 8081", PATIENCE, || {
+    eventually("every node serves port 8081", WAIT_LIMIT, || {
         hosts.iter().try_for_each(|host| {
             let request = format!("curl -fsS --max-time 5 http://{}:8081", host.address());
             contains(&shell(&hosts[0], &request)?, version)
@@ -247,7 +248,7 @@ fn move_database_to_node3(hosts: &Hosts) -> Result<()> {
     if hosts[2].service_containers("shop_db")?.is_empty() {
         shell(&hosts[0], "swarmr volume move shop_data node3")?;
     }
-    eventually("the database is healthy on node3", PATIENCE, || {
+    eventually("the database is healthy on node3", WAIT_LIMIT, || {
         ensure!(hosts[2].service_containers("shop_db")?.len() == 1);
         let table = shell(&hosts[0], "swarmr stack services shop")?;
         ensure!(rows(&table, &["shop_db", "1/1"]) == 1, "{table}");
@@ -263,7 +264,7 @@ fn updated(hosts: &Hosts, output: &str) -> Result<()> {
 fn drained_and_rebalanced(hosts: &Hosts, _: &str) -> Result<()> {
     let databases = hosts[2].service_containers("shop_db")?;
     ensure!(databases.is_empty(), "the database is still on node3");
-    eventually("a web task is back on node3", PATIENCE, || {
+    eventually("a web task is back on node3", WAIT_LIMIT, || {
         let tasks = hosts.each(|host| Ok(host.service_containers("shop_web")?.len()))?;
         ensure!(tasks == [1, 1, 1], "tasks per node: {tasks:?}");
         Ok(())

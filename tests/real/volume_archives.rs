@@ -3,10 +3,10 @@
 use anyhow::{Result, ensure};
 use testhosts::{Host, IMAGE_TOOLS, eventually};
 
-use super::{PATIENCE, cluster, running};
+use super::{WAIT_LIMIT, cluster, running};
 
 fn in_task(host: &Host, script: &str) -> Result<String> {
-    eventually("the task runs the command", PATIENCE, || {
+    eventually("the task runs the command", WAIT_LIMIT, || {
         host.swarmr(&["service", "exec", "db", "sh", "-c", script])?
             .ok()
     })

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{IMAGE_TOOLS, eventually};
 
-use super::{PATIENCE, cluster};
+use super::{WAIT_LIMIT, cluster};
 
 #[test]
 fn named_volumes_are_pruned_only_on_request() -> Result<()> {
@@ -49,7 +49,7 @@ fn named_volumes_are_pruned_only_on_request() -> Result<()> {
             .ok()?;
         host.docker(&["volume", "create", "rows"])?.ok()?;
         let record = host.folder().join("engine/volumes/rows/swarmr.json");
-        eventually("the node knows of the binding", PATIENCE, || {
+        eventually("the node knows of the binding", WAIT_LIMIT, || {
             ensure!(record.exists(), "the copy has no record");
             Ok(())
         })?;
@@ -61,7 +61,7 @@ fn named_volumes_are_pruned_only_on_request() -> Result<()> {
         // Both commands set the data of a bound volume aside.
         let row = record.with_file_name("_data/row");
         std::fs::write(&row, "precious")?;
-        eventually("the volume can be removed", PATIENCE, || {
+        eventually("the volume can be removed", WAIT_LIMIT, || {
             host.docker_on_swarmr(&["volume", "rm", "rows"])?.ok()
         })?;
         host.swarmr(&["volume", "undelete", "rows"])?.ok()?;

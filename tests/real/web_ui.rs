@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
-use super::{PATIENCE, cluster_with_one_manager, running};
+use super::{WAIT_LIMIT, cluster_with_one_manager, running};
 
 #[test]
 fn web_ui_shows_the_logs_of_a_remote_task_and_stops_its_service() {
@@ -21,7 +21,7 @@ fn show_logs_and_stop(hosts: &Hosts) -> Result<()> {
     running(hosts, "counter", 1)?;
 
     let base = sign_in(manager)?;
-    eventually("the log is shown", PATIENCE, || {
+    eventually("the log is shown", WAIT_LIMIT, || {
         let page = curl(manager, &[&format!("{base}/logs?of=counter")])?;
         ensure!(page.contains("sum=42"), "{page}");
         Ok(())

@@ -18,12 +18,12 @@ impl Run {
         for workload in self.workloads() {
             let model = &self.models[&workload];
             // Users wait a moment for their application. In a calm cluster, they wait until it answers.
-            let patience = match model.desired {
+            let time_limit = match model.desired {
                 Desired::Running if self.is_calm && !model.may_wait => self.patience(),
                 Desired::Running => self.patience() / 20,
                 _ => std::time::Duration::ZERO,
             };
-            let written = eventually("the workload answers", patience, || {
+            let written = eventually("the workload answers", time_limit, || {
                 match self.write(workload, 1) {
                     Ok(None) => Err(anyhow!("it does not")),
                     result => Ok(result),

@@ -37,10 +37,8 @@ fn main() -> ExitCode {
     ip(&space, &format!("link add {BRIDGE} type bridge"));
     ip(&space, &format!("addr add 10.0.0.1/8 dev {BRIDGE}"));
     ip(&space, &format!("link set {BRIDGE} up"));
-    let (client, server) = (
-        container(&mut lab, 2),
-        container(&mut lab, SERVER & 0xff_ffff),
-    );
+    let client = container(&mut lab, 2);
+    let server = container(&mut lab, SERVER & 0xff_ffff);
     for last in 1..BACKENDS {
         let address = Ipv4Addr::from(SERVER + last);
         ip(&server, &format!("addr add {address}/8 dev eth0"));
@@ -69,9 +67,10 @@ fn main() -> ExitCode {
             (false, "vip_connect") => format!("  {:.3} of a direct one", value / peer),
             _ => String::new(),
         };
-        match json {
-            true => println!(r#"{{"name":"{name}","value":{value:.3},"unit":"{unit}"{beside}}}"#),
-            false => println!("{name:24} {value:10.3} {unit}{beside}"),
+        if json {
+            println!(r#"{{"name":"{name}","value":{value:.3},"unit":"{unit}"{beside}}}"#)
+        } else {
+            println!("{name:24} {value:10.3} {unit}{beside}")
         }
     }
     ExitCode::SUCCESS
@@ -132,7 +131,8 @@ fn want() -> DesiredState {
 /// Removes and restores endpoints of services across the table. Returns the times until the rules
 /// are updated, and the times until conntrack cleanup is done.
 fn changes(lab: &mut Lab, want: &mut DesiredState) -> (Vec<Duration>, Vec<Duration>) {
-    let (mut times, mut settled) = (Vec::new(), Vec::new());
+    let mut times = Vec::new();
+    let mut settled = Vec::new();
     for change in 0..CHANGES {
         let service = 1 + (change / 2).wrapping_mul(7919) % (SERVICES - 1);
         let at = usize::try_from(service).unwrap_or(0);
@@ -159,7 +159,8 @@ fn serve(space: &str) {
 
 /// Times direct and load-balanced connections alternately.
 fn connects(client: &str) -> (Vec<Duration>, Vec<Duration>) {
-    let (mut direct, mut balanced) = (Vec::new(), Vec::new());
+    let mut direct = Vec::new();
+    let mut balanced = Vec::new();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             enter(client);

@@ -68,7 +68,8 @@ mod tests {
             (&[5, 6], &[1, 3, 5], false),
         ];
         for (one, other, subset) in cases {
-            let (one, other) = (some(one), some(other));
+            let one = some(one);
+            let other = some(other);
             assert_eq!(one.is_subset(&other), subset, "{one:?} {other:?}");
         }
     }

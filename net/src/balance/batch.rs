@@ -66,9 +66,10 @@ pub(super) fn batch<A: Address>(edits: &[Edit<A>]) -> Batch {
     message(&mut bytes, BATCH_BEGIN, FLAG_REQUEST, number, begin, |_| {});
     for (position, edit) in edits.iter().enumerate() {
         number += 1;
-        let ack = match position + 1 == edits.len() {
-            true => FLAG_ACK,
-            false => 0,
+        let ack = if position + 1 == edits.len() {
+            FLAG_ACK
+        } else {
+            0
         };
         let (kind, flags) = match edit {
             Edit::Add(_) => (NEW_ELEMENT, FLAG_CREATE),

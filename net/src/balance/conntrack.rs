@@ -151,23 +151,24 @@ impl Balanced {
         serving: &BTreeSet<Ipv4Addr>,
         held: &Addresses,
     ) -> Result<Unanswered, ConntrackError> {
-        let (stale, unanswered) = self.judge(serving, held);
+        let (stale, unanswered) = self.classify(serving, held);
         if !stale.is_empty() {
             run_blocking(move || forget(&open()?, &stale)).await?;
         }
         Ok(unanswered)
     }
 
-    fn judge(self, serving: &BTreeSet<Ipv4Addr>, held: &Addresses) -> (Vec<Flow>, Unanswered) {
-        let (mut stale, mut unanswered) = (Vec::new(), Vec::new());
+    fn classify(self, serving: &BTreeSet<Ipv4Addr>, held: &Addresses) -> (Vec<Flow>, Unanswered) {
+        let mut stale = Vec::new();
+        let mut unanswered = Vec::new();
         for (flow, backend) in self.flows {
             if serving.contains(&backend) {
                 continue;
             }
-            match held.contains(backend) {
-                false => stale.push(flow),
-                true if !flow.answered => unanswered.push(flow),
-                true => {}
+            if !held.contains(backend) {
+                stale.push(flow)
+            } else if !flow.answered {
+                unanswered.push(flow)
             }
         }
         (stale, Unanswered { flows: unanswered })
@@ -295,8 +296,8 @@ fn is_unanswered(socket: &Socket, flow: &Flow) -> Result<bool, ConntrackError> {
 }
 
 /// Returns whether the requested entry still existed, mapping `ENOENT` to `false`.
-fn existed(said: Result<(), ConntrackError>) -> Result<bool, ConntrackError> {
-    match said {
+fn existed(message: Result<(), ConntrackError>) -> Result<bool, ConntrackError> {
+    match message {
         Ok(()) => Ok(true),
         Err(ConntrackError::Refused(error)) if error.raw_os_error() == Some(ENOENT) => Ok(false),
         Err(error) => Err(error),
@@ -365,7 +366,7 @@ mod tests {
     }
 
     #[derive(Debug, PartialEq)]
-    enum Fate {
+    enum FlowAction {
         Stays,
         Waits,
         Ends,
@@ -375,13 +376,14 @@ mod tests {
     /// outcome.
     #[test]
     fn connections_end_with_what_they_lead_to() {
-        use Fate::{Ends, Stays, Waits};
+        use FlowAction::{Ends, Stays, Waits};
         let ranges = [range()];
         let ports = BTreeSet::from([(Protocol::Tcp, 8080)]);
         let serving = BTreeSet::from([ip(21)]);
         let held = Addresses::from(vec![ip(22)]);
         let host = IpAddr::from([192, 0, 2, 1]);
-        let (published, service) = ((host, 8080), (ip(100).into(), 9999));
+        let published = (host, 8080);
+        let service = (ip(100).into(), 9999);
         let service6 = (ip6(100), 9999);
         let v4 = |last| IpAddr::from(ip(last));
         let cases = [
@@ -403,16 +405,16 @@ mod tests {
             ((host, 9000), v4(23), true, Stays),
             ((v4(23), 80), v4(23), true, Stays),
         ];
-        for ((asked, port), answers, answered, fate) in cases {
+        for ((asked, port), answers, answered, outcome) in cases {
             let flow = Flow::example(asked, port, answers, answered);
             let balanced = Balanced::new(vec![flow.clone()], &ranges, &ports);
-            let (stale, unanswered) = balanced.judge(&serving, &held);
+            let (stale, unanswered) = balanced.classify(&serving, &held);
             let is = match (stale.len(), unanswered.flows.len()) {
                 (1, 0) => Ends,
                 (0, 1) => Waits,
                 _ => Stays,
             };
-            assert_eq!(is, fate, "{flow:?}");
+            assert_eq!(is, outcome, "{flow:?}");
         }
     }
 }

@@ -199,7 +199,9 @@ impl DesiredBalancing {
                 continue;
             };
             let doors = network.both(vip.address);
-            desired.doors.extend(doors.map(|door| (door, vip.address)));
+            desired
+                .doors
+                .extend(doors.map(|endpoint| (endpoint, vip.address)));
             if vip.backends.is_empty() {
                 desired.asleep.insert(vip.address);
             }

@@ -29,7 +29,7 @@ impl Edits {
         let batch = batch(edits);
         self.talk(move |socket| {
             let before = count(socket)?;
-            tell(socket, &batch)?;
+            send_batch(socket, &batch)?;
             Ok((before, count(socket)?))
         })
         .await
@@ -81,7 +81,7 @@ fn count(socket: &Socket) -> io::Result<u32> {
     }
 }
 
-fn tell(socket: &Socket, batch: &Batch) -> io::Result<()> {
+fn send_batch(socket: &Socket, batch: &Batch) -> io::Result<()> {
     socket.send(&batch.bytes, 0)?;
     loop {
         for answer in receive(socket)? {

@@ -98,7 +98,8 @@ pub(super) enum Edit<A> {
 impl Set {
     /// Returns the type clause of the set's declaration.
     pub(super) fn kind(self, family: Family) -> String {
-        let (ip, address) = (family.word(), family.kind());
+        let ip = family.word();
+        let address = family.kind();
         match self {
             Self::VipAddresses | Self::Services(_) => format!("type {address}"),
             Self::Backends => format!("typeof {ip} daddr . numgen inc mod 2 : {ip} daddr"),

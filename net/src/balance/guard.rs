@@ -53,7 +53,9 @@ fn add_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
 /// the address's own network and from the host itself.
 fn add_overlay_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let family = ruleset.family;
-    let (ip, icmp, accept) = (family.word(), icmp(family), accept_own_service());
+    let ip = family.word();
+    let icmp = icmp(family);
+    let accept = accept_own_service();
     let overlay = [
         add_dispatch("member_input", &side.segments, ruleset),
         format!("iifname \"lo\" {ip} daddr @gateways accept"),
@@ -81,7 +83,8 @@ fn add_overlay_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Rules
 /// VIPs.
 fn add_host_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let family = ruleset.family;
-    let (ip, accept) = (family.word(), accept_own_service());
+    let ip = family.word();
+    let accept = accept_own_service();
     let reject = format!("reject with {} type admin-prohibited", icmp(family));
     let mut rules = Vec::new();
     if family == Family::V6 {

@@ -148,7 +148,7 @@ impl<A: Address> Nft<A> {
                 put.generation = Some(after).filter(|_| alone);
                 outcome.edit = Some((before, after));
             }
-            Change::Anew => {
+            Change::Rebuild => {
                 put.generation = None;
                 put.seen = None;
                 self.commit(&replacement(&frame, &put.places)).await?;

@@ -30,8 +30,10 @@ impl ProxyProtocol {
         match self {
             Self::V1 => {
                 let family = if client.is_ipv4() { "TCP4" } else { "TCP6" };
-                let (from, to) = (client.ip(), server.ip());
-                let (source, target) = (client.port(), server.port());
+                let from = client.ip();
+                let to = server.ip();
+                let source = client.port();
+                let target = server.port();
                 format!("PROXY {family} {from} {to} {source} {target}\r\n").into_bytes()
             }
             Self::V2 => {
@@ -60,8 +62,10 @@ mod tests {
     #[test]
     fn headers_are_as_the_protocol_has_them() {
         let at = |text: &str| text.parse::<SocketAddr>().unwrap();
-        let (client, server) = (at("192.0.2.9:56324"), at("198.51.100.1:443"));
-        let (client6, server6) = (at("[2001:db8::9]:56324"), at("[2001:db8::1]:443"));
+        let client = at("192.0.2.9:56324");
+        let server = at("198.51.100.1:443");
+        let client6 = at("[2001:db8::9]:56324");
+        let server6 = at("[2001:db8::1]:443");
         assert_eq!(
             ProxyProtocol::V1.header(client, server),
             b"PROXY TCP4 192.0.2.9 198.51.100.1 56324 443\r\n"

@@ -124,9 +124,10 @@ async fn connect(
     activator: &Activator,
 ) -> io::Result<TcpStream> {
     let to = desired.to.ok_or(io::ErrorKind::ConnectionRefused)?;
-    let mut backend = match desired.wakes {
-        true => activator.connect(to).await?,
-        false => dial(to).await?,
+    let mut backend = if desired.wakes {
+        activator.connect(to).await?
+    } else {
+        dial(to).await?
     };
     if let Some(proxy) = desired.proxy {
         let header = proxy.header(client.peer_addr()?, client.local_addr()?);

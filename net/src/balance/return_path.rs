@@ -39,7 +39,8 @@ pub(super) fn add_hairpin_nat(ruleset: &mut Ruleset) {
 /// Masquerades connections to the published ports that require it. Extends the chain of
 /// [`add_hairpin_nat`].
 pub(super) fn add_masqueraded<A: Address>(published: &[DesiredPort<A>], ruleset: &mut Ruleset) {
-    let (ip, kind) = (ruleset.family.word(), ruleset.family.kind());
+    let ip = ruleset.family.word();
+    let kind = ruleset.family.kind();
     let mut everywhere = Collection::new("type inet_proto . inet_service");
     let mut at = Collection::new(&format!("type {kind} . inet_proto . inet_service"));
     for port in published.iter().filter(|port| port.masquerade) {
@@ -141,7 +142,8 @@ pub(super) fn add_mss_clamping<A: Address>(segments: &[Segment<A>], ruleset: &mu
     };
     let narrow = segments.iter().filter(|segment| segment.mtu < DEFAULT_MTU);
     let rules = narrow.flat_map(|segment| {
-        let (bridge, most) = (quoted(&segment.bridge), segment.mtu.saturating_sub(headers));
+        let bridge = quoted(&segment.bridge);
+        let most = segment.mtu.saturating_sub(headers);
         ["iifname", "oifname"].map(|side| {
             format!(
                 "{side} {bridge} tcp flags & (syn | rst) == syn \

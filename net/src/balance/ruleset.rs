@@ -22,7 +22,7 @@ pub(super) enum Change {
     None,
     Script(String),
     /// The table must be replaced as a whole.
-    Anew,
+    Rebuild,
 }
 
 /// A set, or a map where elements have values.
@@ -63,9 +63,10 @@ impl Collection {
     }
 
     fn keyword(&self) -> &'static str {
-        match self.kind.contains(" : ") {
-            true => "map",
-            false => "set",
+        if self.kind.contains(" : ") {
+            "map"
+        } else {
+            "set"
         }
     }
 }
@@ -132,7 +133,7 @@ impl Ruleset {
             return Change::None;
         }
         if self.is_shaped_otherwise(old) {
-            return Change::Anew;
+            return Change::Rebuild;
         }
         let mut script = String::new();
         self.declare_new(table, old, &mut script);
@@ -361,6 +362,6 @@ mod tests {
         let mut new = small();
         let base = new.chains.get_mut("prerouting").unwrap();
         base.hook = Some("nat hook prerouting priority -102".to_owned());
-        assert_eq!(new.change_from(&small()), Change::Anew);
+        assert_eq!(new.change_from(&small()), Change::Rebuild);
     }
 }

@@ -88,12 +88,11 @@ impl<'a> FamilyInputs<'a, Ipv4Addr> {
                 .collect(),
             vips: Cow::Borrowed(&balance.vips),
             vip_ports: Cow::Borrowed(&balance.vip_ports),
-            published: match balance.published.iter().all(balanced) {
-                true => Cow::Borrowed(&balance.published),
-                false => {
-                    let published = balance.published.iter();
-                    published.filter(|it| balanced(it)).cloned().collect()
-                }
+            published: if balance.published.iter().all(balanced) {
+                Cow::Borrowed(&balance.published)
+            } else {
+                let published = balance.published.iter();
+                published.filter(|it| balanced(it)).cloned().collect()
             },
             relayed: relayed(balance, Family::V4),
             asleep: asleep(balance).collect(),
@@ -134,9 +133,10 @@ impl<'a> FamilyInputs<'a, Ipv6Addr> {
             published: published
                 .filter_map(|port| ipv6_mapping.port(port))
                 .collect(),
-            relayed: match any {
-                true => relayed(balance, Family::V6),
-                false => Vec::new(),
+            relayed: if any {
+                relayed(balance, Family::V6)
+            } else {
+                Vec::new()
             },
             asleep: asleep(balance)
                 .filter_map(|it| ipv6_mapping.get(it))
@@ -339,7 +339,8 @@ mod tests {
 
     #[test]
     fn ipv4_takes_everything_as_it_is() {
-        let (overlay, balance) = (overlay(), balance());
+        let overlay = overlay();
+        let balance = balance();
         let side = FamilyInputs::v4(&overlay, &balance);
         assert_eq!(side.segments.len(), 2);
         assert_eq!(side.vips, balance.vips);

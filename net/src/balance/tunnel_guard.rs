@@ -271,7 +271,8 @@ fn to_vxlan(networks: &[DesiredNetwork]) -> Option<String> {
 
 /// The match for a network's VXLAN packets to this host's VTEP; `None` if it has no fixed one.
 fn to_own_vtep(network: &DesiredNetwork) -> Option<String> {
-    let (vtep, port) = (network.local_vtep, network.port);
+    let vtep = network.local_vtep;
+    let port = network.port;
     (!vtep.is_unspecified()).then(|| format!("ip daddr {vtep} {UDP_PORT} {port}"))
 }
 

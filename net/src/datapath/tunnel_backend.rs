@@ -111,12 +111,13 @@ async fn choose(
     desired: &DesiredTunnel,
     services: &mut Services,
 ) -> Result<TunnelBackend, RemoteError> {
-    let kernel = match desired.in_user_space {
-        true => None,
-        false => KernelTunnel::open().await.unwrap_or_else(|error| {
+    let kernel = if desired.in_user_space {
+        None
+    } else {
+        KernelTunnel::open().await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check the kernel for WireGuard support");
             None
-        }),
+        })
     };
     let chosen = match kernel {
         Some(kernel) => {

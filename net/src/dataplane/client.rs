@@ -31,11 +31,11 @@ pub(super) async fn yield_all(sockets: &[PathBuf]) {
 /// Sends one request to the data plane process at `path`, which may be of another generation.
 /// Removes the socket file if the request fails.
 pub(super) async fn send_one(path: &Path, ask: &PlaneRequest) {
-    let told = async {
+    let request = async {
         let mut stream = UnixStream::connect(path).await?;
         exchange(&mut stream, ask).await
     };
-    if let Err(error) = told.await {
+    if let Err(error) = request.await {
         tracing::debug!(%error, socket = %path.display(), "cannot notify the data plane process");
         // The socket belongs to a dead process. Nothing else uses the directory.
         let _ = std::fs::remove_file(path);

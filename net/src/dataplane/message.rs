@@ -124,19 +124,21 @@ pub(super) async fn receive<T: DeserializeOwned>(
         .take(u64::from(length))
         .read_to_end(&mut bytes)
         .await?;
-    match u32::try_from(taken) == Ok(length) {
-        true => decode(&bytes),
-        false => Err(io::ErrorKind::UnexpectedEof.into()),
+    if u32::try_from(taken) == Ok(length) {
+        decode(&bytes)
+    } else {
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
 }
 
 fn check(length: u32) -> io::Result<()> {
-    match length <= MAX_MESSAGE_BYTES {
-        true => Ok(()),
-        false => Err(io::Error::new(
+    if length <= MAX_MESSAGE_BYTES {
+        Ok(())
+    } else {
+        Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!("message of {length} bytes exceeds the limit of {MAX_MESSAGE_BYTES}"),
-        )),
+        ))
     }
 }
 

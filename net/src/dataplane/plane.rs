@@ -147,7 +147,8 @@ impl Plane {
     pub(super) async fn retire(&mut self, successor_binds_port_53: bool) {
         self.tunnel = None;
         self.fence = None;
-        let (names, gateways) = (self.names.take(), &self.gateways);
+        let names = self.names.take();
+        let gateways = &self.gateways;
         let retire_names = async {
             let Some(names) = names else { return };
             if successor_binds_port_53 && names.is_listening() {

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::client::send_one;
 use super::message::{GENERATION, PlaneRequest};
 use super::server::socket_in;
-use super::tests::{PATIENCE, listens, names, remote, resolve_at, start, until};
+use super::tests::{WAIT_LIMIT, listens, names, remote, resolve_at, start, until};
 use crate::dns::{DNS_PORT, LISTEN_PORT, Table};
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
@@ -39,7 +39,8 @@ fn udp_sockets() -> usize {
 
 async fn send_names(folder: &Path, generation: u32, table: &Table) {
     listens(generation, folder).await;
-    let (upstreams, table) = (Vec::new(), table.clone());
+    let upstreams = Vec::new();
+    let table = table.clone();
     send_one(
         &socket_in(folder, generation),
         &PlaneRequest::Name { upstreams, table },
@@ -51,7 +52,8 @@ async fn send_names(folder: &Path, generation: u32, table: &Table) {
 async fn a_predecessor_is_not_retired_by_the_names_that_precede_the_rules() {
     isolate();
     let folder = tempfile::tempdir().unwrap();
-    let (folder, table) = (folder.path(), names(GATEWAY, WEB));
+    let folder = folder.path();
+    let table = names(GATEWAY, WEB);
     let (predecessor, _stop) = start(OLD_GENERATION, folder);
     send_names(folder, OLD_GENERATION, &table).await;
     let (_successor, _stop) = start(GENERATION, folder);
@@ -64,7 +66,7 @@ async fn a_predecessor_is_not_retired_by_the_names_that_precede_the_rules() {
     assert_eq!(resolve_at(GATEWAY, DNS_PORT).await, WEB);
 
     daemon.name(&table).await.unwrap();
-    timeout(PATIENCE, predecessor).await.unwrap().unwrap();
+    timeout(WAIT_LIMIT, predecessor).await.unwrap().unwrap();
     // A child that another test has just forked holds copies of all sockets until it executes its
     // program. The kernel would deliver some queries to the predecessor's copy.
     until("only the successor has a socket", || udp_sockets() == 1).await;
@@ -86,7 +88,7 @@ async fn port_53_is_served_during_a_downgrade() {
 
     send_one(&socket_in(folder, GENERATION), &PlaneRequest::Retire).await;
     assert_eq!(resolve_at(GATEWAY, LISTEN_PORT).await, WEB);
-    timeout(PATIENCE, predecessor).await.unwrap().unwrap();
+    timeout(WAIT_LIMIT, predecessor).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -126,7 +128,7 @@ async fn interception_rules_are_kept_only_for_a_successor_that_uses_them() {
         let (successor, _stop) = start(generation, folder);
         send_names(folder, generation, table).await;
         send_one(&socket_in(folder, generation - 1), &PlaneRequest::Retire).await;
-        timeout(PATIENCE, process).await.unwrap().unwrap();
+        timeout(WAIT_LIMIT, process).await.unwrap().unwrap();
         assert_eq!(has_rules(), is_kept);
         process = successor;
     }

@@ -18,11 +18,12 @@ use crate::balance::{DesiredActivation, DesiredRelay, PortBinding, Protocol};
 use crate::dns::{DnsNetwork, LISTEN_PORT, Table};
 use crate::fence::DesiredFence;
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 pub(super) fn start(generation: u32, folder: &Path) -> (JoinHandle<()>, CancellationToken) {
     let stop = CancellationToken::new();
-    let (folder, stopped) = (folder.to_owned(), stop.clone());
+    let folder = folder.to_owned();
+    let stopped = stop.clone();
     let process = tokio::spawn(async move {
         serve_as(generation, &folder, stopped).await.unwrap();
     });
@@ -33,7 +34,7 @@ pub(super) async fn until(what: &str, ready: impl Fn() -> bool) {
     let start = std::time::Instant::now();
     while !ready() {
         assert!(
-            start.elapsed() < PATIENCE,
+            start.elapsed() < WAIT_LIMIT,
             "timed out waiting until: {what}"
         );
         tokio::time::sleep(Duration::from_millis(2)).await;
@@ -112,7 +113,7 @@ async fn resolve(gateway: Ipv4Addr) -> Ipv4Addr {
 pub(super) async fn resolve_at(gateway: Ipv4Addr, port: u16) -> Ipv4Addr {
     tokio::task::spawn_blocking(move || {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
         let question = b"\0\x07\x01\0\0\x01\0\0\0\0\0\0\x03web\0\0\x01\0\x01";
         socket.send_to(question, (gateway, port)).unwrap();
         let mut answer = [0; 512];
@@ -161,7 +162,7 @@ async fn configuration_survives_the_daemon() {
     daemon.name(&Table::default()).await.unwrap();
     assert!(!process.is_finished(), "it may have a tunnel");
     daemon.tunnel(None).await.unwrap();
-    tokio::time::timeout(PATIENCE, process)
+    tokio::time::timeout(WAIT_LIMIT, process)
         .await
         .unwrap()
         .unwrap();

@@ -160,7 +160,8 @@ impl Handler {
     /// Returns the source address for a query for an unknown name, if that query goes to the engine's
     /// embedded resolver.
     pub(super) fn relay_source(&self, name: &Name) -> Option<IpAddr> {
-        let (caller, index) = (self.intercepted?, self.shared.index.load());
+        let caller = self.intercepted?;
+        let index = self.shared.index.load();
         let is_hidden = index.is_hidden(caller, self.gateway, &canonical(&name.to_ascii()));
         (!is_hidden).then_some(RELAY_SOURCE.into())
     }
@@ -220,7 +221,8 @@ impl Handler {
             Answer::Empty => {}
             // Older engines try their next name server unless the answer is authoritative.
             Answer::NotInZone => {
-                (records.code, records.is_authoritative) = (ResponseCode::NXDomain, true);
+                records.code = ResponseCode::NXDomain;
+                records.is_authoritative = true;
             }
             Answer::NotFound => records.code = ResponseCode::NXDomain,
             Answer::Refused => records.code = ResponseCode::Refused,
@@ -244,7 +246,8 @@ impl Handler {
 impl Records {
     /// Adds the records of an alias's target, which also decide the response code (RFC 6604).
     pub(super) fn append(&mut self, more: Self) {
-        (self.code, self.is_truncated) = (more.code, more.is_truncated);
+        self.code = more.code;
+        self.is_truncated = more.is_truncated;
         self.answers.extend(more.answers);
         self.additional.extend(more.additional);
     }
@@ -313,7 +316,8 @@ fn encode(request: &Request, records: &Records, protocol: Protocol) -> Option<Ve
     if let Some(edns) = &edns {
         builder.edns(edns);
     }
-    let (answers, additional) = (records.answers.iter(), records.additional.iter());
+    let answers = records.answers.iter();
+    let additional = records.additional.iter();
     let response = builder.build(metadata, answers, [], [], additional);
     let mut bytes = Vec::with_capacity(512);
     let mut encoder = BinEncoder::new(&mut bytes);

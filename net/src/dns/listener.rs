@@ -37,7 +37,8 @@ impl Listener {
         let tcp = bind(address, Type::STREAM)?;
         tcp.listen(128)?;
         let tcp = TcpListener::from_std(tcp.into())?;
-        let (tracker, closing) = (TaskTracker::new(), CancellationToken::new());
+        let tracker = TaskTracker::new();
+        let closing = CancellationToken::new();
         tracker.spawn_critical(streams::serve(
             tcp,
             handler.clone(),
@@ -89,7 +90,9 @@ async fn answer_datagrams(socket: Arc<UdpSocket>, handler: Handler, tracker: Tas
         if matches!(reply, Reply::None)
             && let Some(slot) = handler.shared.waiting.take(handler.caller(from))
         {
-            let (socket, handler, message) = (socket.clone(), handler.clone(), message.to_vec());
+            let socket = socket.clone();
+            let handler = handler.clone();
+            let message = message.to_vec();
             tracker.spawn(async move {
                 let _slot = slot;
                 let Some(answer) = handler.answer(message, from, Protocol::Udp).await else {

@@ -168,10 +168,10 @@ mod tests {
 
     #[test]
     fn edns_sets_the_response_size_limit() {
-        for (said, limit) in [(0, 512), (900, 900), (4096, 1232)] {
+        for (text, limit) in [(0, 512), (900, 900), (4096, 1232)] {
             let mut message = message("web.", RecordType::AAAA);
             let mut edns = Edns::new();
-            edns.set_max_payload(said);
+            edns.set_max_payload(text);
             message.set_edns(edns);
             let bytes = message.to_vec().unwrap();
             let question = Question::read(&bytes).unwrap();

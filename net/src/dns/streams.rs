@@ -45,7 +45,8 @@ pub(super) async fn serve(
         let Some(slot) = handler.shared.connections.take(handler.caller(from)) else {
             continue;
         };
-        let (handler, closing) = (handler.clone(), closing.clone());
+        let handler = handler.clone();
+        let closing = closing.clone();
         tracker.spawn(async move {
             let _slot = slot;
             tokio::select! {

@@ -159,7 +159,8 @@ impl Gossip {
 
     /// Probes a random dead node, so that the sides of a partition find each other again.
     pub(super) fn probe_dead_nodes(&mut self) {
-        let (dead, up) = (self.table.dead() as u64, self.table.up() as u64);
+        let dead = self.table.dead() as u64;
+        let up = self.table.up() as u64;
         // Scale the probability, so that a dead node is not probed more often in a larger cluster.
         if dead == 0 || self.rng.below(up) >= DEAD_NODE_PROBES * dead {
             return;
@@ -206,7 +207,9 @@ mod tests {
 
     #[test]
     fn large_requests_are_limited_by_the_budget() {
-        let (me, other, timing) = (NodeId(1), NodeId(2), Timing::default());
+        let me = NodeId(1);
+        let other = NodeId(2);
+        let timing = Timing::default();
         let start = Time::from_micros(1_000_000);
         let mut gossip = Gossip::new(me, 1, 1, timing, start);
         gossip.set_members(start, Arc::new(MemberRings::new([me, other])));
@@ -229,9 +232,9 @@ mod tests {
             briefs: [brief; SUMMARIES_PER_MESSAGE].into_iter().collect(),
         };
         let mut now = start;
-        for said in [vec![want; 200], vec![summary]] {
+        for message in [vec![want; 200], vec![summary]] {
             let mut packet = Packet::new();
-            let whole = said.iter().all(|it| packet.push(it).is_none());
+            let whole = message.iter().all(|it| packet.push(it).is_none());
             assert!(whole, "it is one datagram");
             // The budget refills within this time.
             let until = now + Duration::from_secs(1);

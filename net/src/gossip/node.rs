@@ -74,7 +74,9 @@ mod tests {
 
     #[test]
     fn live_node_can_refute_any_claim() {
-        let (living, other, liar) = (NodeId(1), NodeId(2), NodeId(3));
+        let living = NodeId(1);
+        let other = NodeId(2);
+        let liar = NodeId(3);
         let roster = Arc::new(MemberRings::new([living, other, liar]));
         let mut now = Time::from_micros(1_000_000);
         let mut nodes = [living, other].map(|id| {

@@ -44,7 +44,7 @@ impl Gossip {
         self.notify_suspect(from);
     }
 
-    pub(super) fn kernel_heard(&mut self, seat: MemberIndex) {
+    pub(super) fn record_kernel_reply(&mut self, seat: MemberIndex) {
         let mut retract = false;
         if let Some(link) = self.link(seat) {
             link.kernel.answers = true;

@@ -88,10 +88,10 @@ impl Record {
 
     /// Moves the local node to a later incarnation and announces all its facts again.
     pub(super) fn begin_again(&mut self, life: Life, now: Time) {
-        let said: Vec<Fact> = self.facts().copied().collect();
+        let message: Vec<Fact> = self.facts().copied().collect();
         self.begin(life);
         let facts = self.facts.get_or_insert_default();
-        for fact in said {
+        for fact in message {
             self.version += 1;
             facts.hold(self.version, Change::Set(fact), now);
         }
@@ -243,7 +243,8 @@ mod tests {
         fn copies_follow(
             steps in prop::collection::vec((change(), 0..20u64, 0..4u8), 0..200)
         ) {
-            let (mut own, mut copy) = (Record::default(), Record::default());
+            let mut own = Record::default();
+            let mut copy = Record::default();
             let mut told: BTreeMap<FactKey, Fact> = BTreeMap::new();
             let mut now = Time::ZERO;
             for (change, seconds, luck) in steps {
@@ -273,7 +274,8 @@ mod tests {
 
     #[test]
     fn gaps_are_detected() {
-        let (mut own, mut copy) = (Record::default(), Record::default());
+        let mut own = Record::default();
+        let mut copy = Record::default();
         for load in 0..3 {
             own.set(Change::Set(Fact::Load(load)), Time::ZERO, REMEMBER);
         }

@@ -163,7 +163,8 @@ mod tests {
 
     #[test]
     fn one_node_more_moves_few_neighbourhoods() {
-        let (before, after) = (roster(500), roster(501));
+        let before = roster(500);
+        let after = roster(501);
         let same = |seat: &MemberIndex| {
             let id = before.id(*seat);
             let then = after.seat(id).expect("it is still there");

@@ -111,7 +111,7 @@ impl Gossip {
             };
             gossip.heard(from);
             for message in wire::messages(datagram) {
-                gossip.told_by(from, message);
+                gossip.receive_from(from, message);
             }
         });
     }
@@ -120,7 +120,7 @@ impl Gossip {
     pub fn kernel_answered(&mut self, now: Time, node: NodeId) {
         self.turn(now, |gossip| {
             if let Some(seat) = gossip.seat(node) {
-                gossip.kernel_heard(seat);
+                gossip.record_kernel_reply(seat);
             }
         });
     }
@@ -182,10 +182,12 @@ impl Gossip {
     /// Returns the state of a member.
     pub fn standing(&self, node: NodeId) -> Option<MemberState> {
         let seat = self.seat(node)?;
-        Some(match self.table.is_up(seat) {
-            false => MemberState::Dead,
-            true if self.suspicions.get(seat).is_some() => MemberState::Suspect,
-            true => MemberState::Alive,
+        Some(if !self.table.is_up(seat) {
+            MemberState::Dead
+        } else if self.suspicions.get(seat).is_some() {
+            MemberState::Suspect
+        } else {
+            MemberState::Alive
         })
     }
 
@@ -248,7 +250,8 @@ impl Gossip {
         {
             return Ok(());
         }
-        let (now, remember) = (self.clock.now(), self.timing.remember);
+        let now = self.clock.now();
+        let remember = self.timing.remember;
         let kept = self.table.change(me, |own| own.set(change, now, remember));
         if !kept {
             return Err(TooManyFacts);
@@ -267,11 +270,11 @@ impl Gossip {
             return;
         }
         self.load.0 = None;
-        let told = match self.table.get(me).fact(FactKey::Load) {
-            Some(Fact::Load(told)) => Some(*told),
+        let announced = match self.table.get(me).fact(FactKey::Load) {
+            Some(Fact::Load(announced)) => Some(*announced),
             _ => None,
         };
-        if told.is_none_or(|told| told.abs_diff(load) >= LOAD_STEP) {
+        if announced.is_none_or(|announced| announced.abs_diff(load) >= LOAD_STEP) {
             let size = u32::try_from(self.table.roster.len()).unwrap_or(u32::MAX);
             let pause = self.timing.load.saturating_mul(size);
             self.load.1 = now + pause.max(LOAD_PAUSE_LEAST);

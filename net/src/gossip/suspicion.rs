@@ -89,8 +89,8 @@ impl Suspicion {
             _ => ((agreeing + 1) as f64).ln() / ((wanted + 1) as f64).ln(),
         };
         let range = timing.lone_timeout.saturating_sub(timing.patience);
-        let patience = timing.lone_timeout - range.mul_f64(share.clamp(0.0, 1.0));
-        let end = self.since + patience;
+        let time_limit = timing.lone_timeout - range.mul_f64(share.clamp(0.0, 1.0));
+        let end = self.since + time_limit;
         let declared_dead = self
             .declared_dead_since
             .map(|since| since + DEAD_REFUTE_TIMEOUT);

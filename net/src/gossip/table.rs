@@ -156,7 +156,8 @@ mod tests {
 
     #[test]
     fn differences_are_found_where_they_are() {
-        let (mut one, other) = (table(1_000), table(1_000));
+        let mut one = table(1_000);
+        let other = table(1_000);
         assert_eq!(one.view(), other.view());
         one.change(17, |record| record.begin(Life::of_start(3)));
         assert_ne!(one.view(), other.view());
@@ -170,7 +171,8 @@ mod tests {
 
     #[test]
     fn the_same_members_compare_over_other_numbers_of_buckets() {
-        let (mut small, mut large) = (table(1_000), table(1_000));
+        let mut small = table(1_000);
+        let mut large = table(1_000);
         small.buckets = vec![small.view()];
         let few: Vec<_> = small.buckets().collect();
         let many: Vec<_> = large.buckets().collect();

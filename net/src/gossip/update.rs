@@ -21,8 +21,9 @@ const RENOTIFY_INTERVAL: Duration = Duration::from_millis(50);
 const FINAL_PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Gossip {
-    pub(super) fn told_by(&mut self, from: MemberIndex, message: Message) {
-        let (now, date) = (self.clock.now(), self.date());
+    pub(super) fn receive_from(&mut self, from: MemberIndex, message: Message) {
+        let now = self.clock.now();
+        let date = self.date();
         if message.life().is_some_and(|it| !it.can_have_begun(date)) {
             return;
         }
@@ -244,7 +245,8 @@ impl Gossip {
         if news.life.start != record.life.start {
             return;
         }
-        let (start, since) = (record.life.start, record.version);
+        let start = record.life.start;
+        let since = record.version;
         if !news.whole && (news.to <= since || news.from > since) {
             if news.from > since {
                 let node = news.node;
@@ -252,7 +254,8 @@ impl Gossip {
             }
             return;
         }
-        let (now, remember) = (self.clock.now(), self.timing.remember);
+        let now = self.clock.now();
+        let remember = self.timing.remember;
         let taken = self
             .table
             .change(seat, |record| record.take(news, now, remember));
@@ -302,18 +305,23 @@ impl Gossip {
         let Some(me) = self.me else { return };
         let own = self.table.get(me).life;
         new_start |= life.start > own.start;
-        let next = match new_start {
-            true => Life::of_start(own.start.max(life.start).saturating_add(1)),
-            false => own.beyond(life),
+        let next = if new_start {
+            Life::of_start(own.start.max(life.start).saturating_add(1))
+        } else {
+            own.beyond(life)
         };
         let now = self.clock.now();
-        self.table.change(me, |own| match new_start {
-            true => own.begin_again(next, now),
-            false => drop(own.begin(next)),
+        self.table.change(me, |own| {
+            if new_start {
+                own.begin_again(next, now)
+            } else {
+                drop(own.begin(next))
+            }
         });
-        let since = match new_start {
-            true => 0,
-            false => self.table.get(me).version,
+        let since = if new_start {
+            0
+        } else {
+            self.table.get(me).version
         };
         for link in &mut self.links {
             link.queue.add_news(me, since, true);

@@ -174,16 +174,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn packets_round_trip(said in prop::collection::vec(message(), 0..30)) {
+        fn packets_round_trip(text in prop::collection::vec(message(), 0..30)) {
             let mut packet = Packet::new();
             let mut datagrams: Vec<Vec<u8>> =
-                said.iter().filter_map(|message| packet.push(message)).collect();
+                text.iter().filter_map(|message| packet.push(message)).collect();
             datagrams.push(packet.into_bytes());
             for datagram in &datagrams {
                 prop_assert!(datagram.len() <= DATAGRAM_BYTES);
             }
             let read: Vec<Message> = datagrams.iter().flat_map(|it| messages(it)).collect();
-            prop_assert_eq!(read, said);
+            prop_assert_eq!(read, text);
         }
 
         #[test]
@@ -196,9 +196,9 @@ mod tests {
         }
 
         #[test]
-        fn damage_is_survived(said in message(), at in any::<prop::sample::Index>(), bits in 1u8..) {
+        fn damage_is_survived(text in message(), at in any::<prop::sample::Index>(), bits in 1u8..) {
             let mut packet = Packet::new();
-            prop_assert!(packet.push(&said).is_none());
+            prop_assert!(packet.push(&text).is_none());
             let mut bytes = packet.into_bytes();
             let at = at.index(bytes.len());
             bytes[at] ^= bits;
@@ -218,7 +218,9 @@ mod tests {
 
     #[test]
     fn datagrams_are_written_as_their_releases_understand_them() {
-        let (node, by, about) = (NodeId(1), NodeId(2), NodeId(3));
+        let node = NodeId(1);
+        let by = NodeId(2);
+        let about = NodeId(3);
         let life = Life {
             start: 5,
             refutations: 1,
@@ -240,7 +242,7 @@ mod tests {
             dead: true,
             version: 6,
         };
-        let said = [
+        let text = [
             Message::Heartbeat { view: [1; 8] },
             Message::Ping { number: 7 },
             Message::Ack { number: 7 },
@@ -278,15 +280,15 @@ mod tests {
                 since: 3,
             },
         ];
-        let pack = |said: Vec<Message>| {
+        let pack = |text: Vec<Message>| {
             let mut packet = Packet::new();
-            said.iter()
+            text.iter()
                 .for_each(|it| assert!(packet.push(it).is_none()));
             packet.into_bytes()
         };
         let again = |bytes: &[u8]| Ok::<_, String>(pack(messages(bytes).collect()));
         let mut group = golden::Group::open("gossip", golden::Form::Exact);
-        for (number, message) in said.into_iter().enumerate() {
+        for (number, message) in text.into_iter().enumerate() {
             group.hold(&format!("{number:02}"), pack(vec![message]), again);
         }
         group.finish();

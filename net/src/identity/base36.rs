@@ -119,7 +119,8 @@ mod tests {
 
     #[test]
     fn ids_have_dockers_length_and_alphabet_and_differ() {
-        let (one, two) = (random_id(), random_id());
+        let one = random_id();
+        let two = random_id();
         assert_ne!(one, two);
         for id in [one, two] {
             assert_eq!(id.len(), 25);

@@ -218,7 +218,8 @@ fn first_certificate(pem: &str) -> Option<&str> {
 }
 
 fn leaf_params(subject: &PeerIdentity) -> Result<CertificateParams, IssueError> {
-    let (node_id, cluster_id) = (subject.node_id.as_str(), subject.cluster.as_str());
+    let node_id = subject.node_id.as_str();
+    let cluster_id = subject.cluster.as_str();
     let mut params = CertificateParams::default();
     let mut name = DistinguishedName::new();
     name.push(DnType::OrganizationName, cluster_id);
@@ -371,8 +372,10 @@ mod tests {
         let chain = ca
             .issue(&csr, "node-1", Role::Worker, "c1", Duration::MAX, now)
             .unwrap();
-        let (one, two) = (leaf(&chain), leaf(&issue(&ca, &csr).unwrap()));
-        let (one, two) = (peer::parse(&one).unwrap(), peer::parse(&two).unwrap());
+        let one = leaf(&chain);
+        let two = leaf(&issue(&ca, &csr).unwrap());
+        let one = peer::parse(&one).unwrap();
+        let two = peer::parse(&two).unwrap();
         let ends: SystemTime = one.validity().not_after.to_datetime().into();
         assert_eq!(ends, ca.root_ends);
         assert_eq!(root_ends(ca.root_pem()), Some(ca.root_ends));

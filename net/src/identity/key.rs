@@ -103,7 +103,8 @@ mod tests {
 
     #[test]
     fn csr_identifies_its_key() {
-        let (one, two) = (NodeKey::generate().unwrap(), NodeKey::generate().unwrap());
+        let one = NodeKey::generate().unwrap();
+        let two = NodeKey::generate().unwrap();
         let requested = requested_key(&one.csr().unwrap()).unwrap();
         assert_eq!(requested, one.digest());
         assert_ne!(requested, two.digest());

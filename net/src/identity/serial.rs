@@ -19,8 +19,8 @@ pub(super) fn with_index(as_of: u64) -> SerialNumber {
 
 /// Returns the index given to [`with_index`], or `None` for any other serial number.
 pub(super) fn as_of(serial: &[u8]) -> Option<u64> {
-    let told = serial.strip_prefix(&[MARKER])?;
-    let index = told.first_chunk().filter(|_| serial.len() == LENGTH)?;
+    let payload = serial.strip_prefix(&[MARKER])?;
+    let index = payload.first_chunk().filter(|_| serial.len() == LENGTH)?;
     Some(u64::from_be_bytes(*index))
 }
 

@@ -162,18 +162,19 @@ mod tests {
     #[test]
     fn old_root_validates_certificates_under_the_new_one() {
         let now = SystemTime::now();
-        let (former, next) = (authority(), authority());
-        let signed = former.cross_sign(&next, now).unwrap();
+        let previous = authority();
+        let next = authority();
+        let signed = previous.cross_sign(&next, now).unwrap();
         let key = NodeKey::generate().unwrap();
         let chain = next
             .issue(&key.csr().unwrap(), "n1", Role::Worker, "c1", DAY, now)
             .unwrap();
-        let whole = format!("{chain}{signed}{}", former.root_pem());
-        for root in [&former, &next] {
+        let whole = format!("{chain}{signed}{}", previous.root_pem());
+        for root in [&previous, &next] {
             let identity = NodeIdentity::from_pem(&whole, key.clone(), root.root_pem()).unwrap();
             assert_eq!(identity.node_id(), "n1");
         }
-        let error = NodeIdentity::from_pem(&chain, key.clone(), former.root_pem())
+        let error = NodeIdentity::from_pem(&chain, key.clone(), previous.root_pem())
             .err()
             .unwrap();
         assert!(
@@ -192,10 +193,8 @@ mod tests {
     #[test]
     fn external_root_can_take_over_and_be_replaced() {
         let now = SystemTime::now();
-        let (ours, theirs) = (
-            authority(),
-            foreign(BasicConstraints::Unconstrained, 365 * DAY),
-        );
+        let ours = authority();
+        let theirs = foreign(BasicConstraints::Unconstrained, 365 * DAY);
         ours.cross_sign(&theirs, now).unwrap();
         theirs.cross_sign(&authority(), now).unwrap();
     }

@@ -193,9 +193,10 @@ mod tests {
         fn every_truncation_is_refused(digest: [u8; 32], secret: [u8; 16], cut in 0_usize..85) {
             let text = Token { digest, secret }.to_string();
             let head = Token::parse(&text[..cut]);
-            let is_expected = match cut < PREFIX.len() {
-                true => matches!(head, Err(TokenError::Prefix { .. })),
-                false => matches!(head, Err(TokenError::Length { .. })),
+            let is_expected = if cut < PREFIX.len() {
+                matches!(head, Err(TokenError::Prefix { .. }))
+            } else {
+                matches!(head, Err(TokenError::Length { .. }))
             };
             prop_assert!(is_expected, "{:?}", head);
             let tail = Token::parse(&text[cut + 1..]);
@@ -263,7 +264,8 @@ mod tests {
 
     #[test]
     fn tokens_of_one_cluster_share_the_digest_only() {
-        let (one, two) = (Token::generate([3; 32]), Token::generate([3; 32]));
+        let one = Token::generate([3; 32]);
+        let two = Token::generate([3; 32]);
         assert_eq!(one.digest(), two.digest());
         assert!(!one.same_secret(&two));
         assert_ne!(one, two);
@@ -281,7 +283,8 @@ mod tests {
             let slip = format!("{}{other}{}", &made[..at], &made[at + 1..]);
             Token::parse(&slip).ok()
         });
-        let (mut all, mut sound) = (0, 0);
+        let mut all = 0;
+        let mut sound = 0;
         for slip in slips {
             all += 1;
             sound += usize::from(slip.is_sound());

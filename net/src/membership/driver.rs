@@ -29,7 +29,7 @@ pub(super) enum Input {
 pub(super) struct Driver {
     gossip: Gossip,
     members: Arc<Members>,
-    told: Arc<LocalFacts>,
+    local_facts: Arc<LocalFacts>,
     links: Links,
     kernels: KernelProber,
     hosts: Hosts,
@@ -69,7 +69,7 @@ impl Driver {
         Self {
             gossip: Gossip::new(me, start, seed, timing, Time::ZERO),
             members: Arc::default(),
-            told: Arc::default(),
+            local_facts: Arc::default(),
             kernels: KernelProber::new(inputs.clone(), tracker.clone()),
             hosts: Hosts::default(),
             next_probe: Instant::now(),
@@ -87,10 +87,10 @@ impl Driver {
         mut self,
         mut inputs: mpsc::Receiver<Input>,
         mut members: watch::Receiver<Arc<Members>>,
-        mut told: watch::Receiver<Arc<LocalFacts>>,
+        mut local_facts: watch::Receiver<Arc<LocalFacts>>,
     ) {
         members.mark_changed();
-        told.mark_changed();
+        local_facts.mark_changed();
         let stop = self.stop.clone();
         loop {
             let wake = self.wake_at();
@@ -101,9 +101,9 @@ impl Driver {
                     let news = members.borrow_and_update().clone();
                     self.meet(news);
                 }
-                changed = told.changed() => {
+                changed = local_facts.changed() => {
                     if changed.is_err() { return }
-                    let news = told.borrow_and_update().clone();
+                    let news = local_facts.borrow_and_update().clone();
                     self.say(news);
                 }
                 input = inputs.recv() => {
@@ -179,13 +179,17 @@ impl Driver {
     }
 
     /// Replaces the announced phases of this node's tasks.
-    fn say(&mut self, told: Arc<LocalFacts>) {
+    fn say(&mut self, local_facts: Arc<LocalFacts>) {
         let now = self.now();
-        for task in self.told.keys().filter(|task| !told.contains_key(task)) {
+        for task in self
+            .local_facts
+            .keys()
+            .filter(|task| !local_facts.contains_key(task))
+        {
             self.gossip.unset(now, FactKey::Task(*task));
         }
-        for (task, phase) in told.iter() {
-            if self.told.get(task) != Some(phase) {
+        for (task, phase) in local_facts.iter() {
+            if self.local_facts.get(task) != Some(phase) {
                 tracing::debug!(?task, ?phase, "gossip published");
             }
             if let Err(error) = self.gossip.set(now, Fact::Task(*task, *phase)) {
@@ -193,7 +197,7 @@ impl Driver {
                 break;
             }
         }
-        self.told = told;
+        self.local_facts = local_facts;
     }
 
     /// Performs the state machine's pending actions.

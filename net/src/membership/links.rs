@@ -120,8 +120,11 @@ impl Links {
     }
 
     fn dial(&self, node: NodeId, name: &str) {
-        let (pool, alpn, inputs) = (self.pool.clone(), self.alpn, self.inputs.clone());
-        let (name, yields) = (name.to_owned(), self.me > node);
+        let pool = self.pool.clone();
+        let alpn = self.alpn;
+        let inputs = self.inputs.clone();
+        let name = name.to_owned();
+        let yields = self.me > node;
         let stop = self.stop.clone();
         self.tracker.spawn(async move {
             let dial = async {

@@ -69,7 +69,7 @@ impl Membership {
         settings: Settings,
         pool: Pool,
         members: watch::Receiver<Arc<Members>>,
-        told: watch::Receiver<Arc<LocalFacts>>,
+        local_facts: watch::Receiver<Arc<LocalFacts>>,
         tracker: &TaskTracker,
         stop: &CancellationToken,
     ) -> Self {
@@ -84,7 +84,7 @@ impl Membership {
             tracker.clone(),
             stop.clone(),
         );
-        tracker.spawn_critical(driver.run(received, members, told));
+        tracker.spawn_critical(driver.run(received, members, local_facts));
         Self {
             inputs,
             view,

@@ -10,13 +10,13 @@ use crate::quic::{Access, Credentials, Endpoint, Limits, PoolOptions, Router};
 
 const ALPN: &str = "test-gossip/1";
 /// A generous timeout for loaded hosts. Passing tests never wait for it.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
+const WAIT_LIMIT: std::time::Duration = std::time::Duration::from_secs(60);
 
 struct Node {
     id: NodeId,
     endpoint: Endpoint,
     view: watch::Receiver<Arc<View>>,
-    told: watch::Sender<Arc<LocalFacts>>,
+    local_facts: watch::Sender<Arc<LocalFacts>>,
     members: watch::Sender<Arc<Members>>,
     tracker: TaskTracker,
     stop: CancellationToken,
@@ -57,9 +57,11 @@ impl Cluster {
             timing: Timing::default(),
         };
         let members = watch::Sender::new(Arc::default());
-        let told = watch::Sender::new(Arc::default());
-        let (tracker, stop) = (TaskTracker::new(), CancellationToken::new());
-        let (of_members, of_told) = (members.subscribe(), told.subscribe());
+        let local_facts = watch::Sender::new(Arc::default());
+        let tracker = TaskTracker::new();
+        let stop = CancellationToken::new();
+        let of_members = members.subscribe();
+        let of_told = local_facts.subscribe();
         let membership = Membership::start(settings, pool, of_members, of_told, &tracker, &stop);
         let membership = Arc::new(membership);
         let serving = Arc::downgrade(&membership);
@@ -77,7 +79,7 @@ impl Cluster {
             id: NodeId(id),
             endpoint,
             view: membership.view(),
-            told,
+            local_facts,
             members,
             tracker,
             stop,
@@ -110,16 +112,16 @@ impl Node {
         let address = self.endpoint.local_addr().unwrap();
         self.stop.cancel();
         self.tracker.close();
-        tokio::time::timeout(PATIENCE, self.tracker.wait())
+        tokio::time::timeout(WAIT_LIMIT, self.tracker.wait())
             .await
             .expect("all tasks end");
-        self.endpoint.close(PATIENCE).await;
+        self.endpoint.close(WAIT_LIMIT).await;
         address
     }
 
     async fn believes(&self, what: &str, mut holds: impl FnMut(&View) -> bool) {
         let mut view = self.view.clone();
-        let believed = tokio::time::timeout(PATIENCE, view.wait_for(|view| holds(view))).await;
+        let believed = tokio::time::timeout(WAIT_LIMIT, view.wait_for(|view| holds(view))).await;
         assert!(
             believed.is_ok(),
             "{:?} did not reach the expected state: {what}",
@@ -133,16 +135,16 @@ async fn task_reports_reach_all_nodes_and_are_withdrawn() {
     let cluster = Cluster::new();
     let nodes = cluster.of(12);
     let task = TaskId(77);
-    let said = (nodes[3].id, task);
+    let message = (nodes[3].id, task);
     nodes[3]
-        .told
+        .local_facts
         .send_replace(Arc::new(LocalFacts::from([(task, Phase::Draining)])));
-    for node in nodes.iter().filter(|node| node.id != said.0) {
-        let draining = |view: &View| view.tasks.get(&said) == Some(&Phase::Draining);
+    for node in nodes.iter().filter(|node| node.id != message.0) {
+        let draining = |view: &View| view.tasks.get(&message) == Some(&Phase::Draining);
         node.believes("the task drains", draining).await;
     }
-    nodes[3].told.send_replace(Arc::default());
-    for node in nodes.iter().filter(|node| node.id != said.0) {
+    nodes[3].local_facts.send_replace(Arc::default());
+    for node in nodes.iter().filter(|node| node.id != message.0) {
         let gone = |view: &View| view.tasks.is_empty();
         node.believes("the gossip facts are withdrawn", gone).await;
     }

@@ -200,11 +200,12 @@ fn protocol(quic: &quinn::Connection) -> Option<Vec<u8>> {
 fn peer(quic: &quinn::Connection) -> Result<Peer, Refusal> {
     let chain = certificates(quic);
     let identity =
-        match chain.is_empty() {
-            true => None,
-            false => Some(PeerIdentity::from_chain(&chain).map_err(|error| {
+        if chain.is_empty() {
+            None
+        } else {
+            Some(PeerIdentity::from_chain(&chain).map_err(|error| {
                 Refusal::new(RefusalCode::CertificateRequired, error.to_string())
-            })?),
+            })?)
         };
     Ok(Peer {
         identity,

@@ -48,7 +48,8 @@ mod tests {
             .iter()
             .flat_map(|it| [&header(it.len()).unwrap()[..], *it].concat())
             .collect();
-        let (mut buffer, mut found) = (BytesMut::new(), Vec::new());
+        let mut buffer = BytesMut::new();
+        let mut found = Vec::new();
         for byte in &wire {
             buffer.extend_from_slice(&[*byte]);
             found.extend(take(&mut buffer, 5).unwrap());

@@ -55,20 +55,22 @@ impl HandshakeLimiter {
 
     /// Decides whether a handshake from `address` may start. `proven` is true if that source
     /// address has been validated.
-    pub(crate) fn judge(&self, address: IpAddr, proven: bool) -> Verdict {
+    pub(crate) fn check(&self, address: IpAddr, proven: bool) -> Verdict {
         let limits = &self.limits;
         if !proven {
-            return match self.unproven < limits.validate_above {
-                true => Verdict::Admit,
-                false => Verdict::Validate,
+            return if self.unproven < limits.validate_above {
+                Verdict::Admit
+            } else {
+                Verdict::Validate
             };
         }
         let fits =
             self.proven
                 .has_room(address, limits.max_pending, limits.max_pending_per_address);
-        match fits {
-            true => Verdict::Admit,
-            false => Verdict::Refuse,
+        if fits {
+            Verdict::Admit
+        } else {
+            Verdict::Refuse
         }
     }
 
@@ -164,7 +166,7 @@ impl SharedLimiter {
     /// Returns a permit for a handshake, or the action to take instead.
     pub(crate) fn try_acquire(&self, address: IpAddr, proven: bool) -> Result<Permit, Verdict> {
         let mut limiter = self.lock();
-        match limiter.judge(address, proven) {
+        match limiter.check(address, proven) {
             Verdict::Admit => {
                 let place = if proven {
                     PermitKind::Proven
@@ -243,7 +245,8 @@ mod tests {
     #[test]
     fn one_address_cannot_take_all_places_and_all_cannot_take_more_than_there_are() {
         let limiter = SharedLimiter::new(limits());
-        let (one, two) = (ip("10.0.0.1"), ip("10.0.0.2"));
+        let one = ip("10.0.0.1");
+        let two = ip("10.0.0.2");
         let held: Vec<_> = (0..3)
             .map(|_| limiter.try_acquire(one, true).unwrap())
             .collect();

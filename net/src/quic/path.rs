@@ -32,7 +32,8 @@ pub async fn measure_path(connection: &Connection) -> Option<u16> {
     if address.is_ipv6() {
         return Some(LARGEST_PAYLOAD + HEADERS);
     }
-    let (mut attempts, mut quiet) = (0, 0);
+    let mut attempts = 0;
+    let mut quiet = 0;
     for _ in 0..MAX_INTERVALS {
         if connection.lost().is_some() {
             return None;
@@ -41,11 +42,9 @@ pub async fn measure_path(connection: &Connection) -> Option<u16> {
         if path.current_mtu >= LARGEST_PAYLOAD || quiet > QUIET_INTERVALS {
             return Some(path.current_mtu + HEADERS);
         }
-        quiet = match path.sent_plpmtud_probes == attempts {
-            // At least one probe must have been sent.
-            true if attempts > 0 => quiet + 1,
-            _ => 0,
-        };
+        // At least one probe must have been sent.
+        let is_quiet = path.sent_plpmtud_probes == attempts && attempts > 0;
+        quiet = if is_quiet { quiet + 1 } else { 0 };
         attempts = path.sent_plpmtud_probes;
         // It does not matter whether the datagram arrives.
         let _ = connection.send_datagram(Bytes::from_static(b"."));

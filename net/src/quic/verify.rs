@@ -73,7 +73,7 @@ impl PeerVerifier {
         self.finding.get()
     }
 
-    fn judge(
+    fn check(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -127,9 +127,9 @@ impl ServerCertVerifier for PeerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        // Ignore the server name: it was derived from `expect`, and `judge` checks `expect`
+        // Ignore the server name: it was derived from `expect`, and `check` checks `expect`
         // directly.
-        self.judge(end_entity, intermediates, now)
+        self.check(end_entity, intermediates, now)
             .map(|()| ServerCertVerified::assertion())
             .map_err(|finding| {
                 let alert = finding.alert();

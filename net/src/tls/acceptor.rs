@@ -79,7 +79,7 @@ impl TlsAcceptor {
         ca: Ca,
         cluster_id: &str,
         names: Vec<String>,
-        former: Option<Predecessor<'_>>,
+        previous: Option<Predecessor<'_>>,
     ) -> io::Result<Arc<Self>> {
         let read = |pem: &str| {
             CertificateDer::from_pem_slice(pem.as_bytes())
@@ -87,12 +87,12 @@ impl TlsAcceptor {
         };
         let mut roots = RootCertStore::empty();
         roots.add(ca.root().clone()).map_err(io::Error::other)?;
-        if let Some(former) = former {
+        if let Some(previous) = previous {
             roots
-                .add(read(former.root_pem)?)
+                .add(read(previous.root_pem)?)
                 .map_err(io::Error::other)?;
         }
-        let cross_signed = former.map(|it| read(it.cross_signed_pem)).transpose()?;
+        let cross_signed = previous.map(|it| read(it.cross_signed_pem)).transpose()?;
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider())
             .clear_root_hint_subjects()
             .allow_unauthenticated()
@@ -119,9 +119,10 @@ impl TlsAcceptor {
         stream: TcpStream,
         options: HandshakeOptions,
     ) -> io::Result<AcceptedClient> {
-        let versions = match options.allows_tls12 {
-            true => &[&TLS13, &TLS12][..],
-            false => &[&TLS13],
+        let versions = if options.allows_tls12 {
+            &[&TLS13, &TLS12][..]
+        } else {
+            &[&TLS13]
         };
         let fitting = HandshakeResolver {
             reception: self.clone(),

@@ -73,8 +73,9 @@ fn certificates(
     let found: Vec<_> = CertificateDer::pem_slice_iter(pem)
         .collect::<Result<_, _>>()
         .map_err(|error| unusable(error.to_string()))?;
-    match found.is_empty() {
-        true => Err(unusable("it contains no certificate".to_owned())),
-        false => Ok(found),
+    if found.is_empty() {
+        Err(unusable("it contains no certificate".to_owned()))
+    } else {
+        Ok(found)
     }
 }

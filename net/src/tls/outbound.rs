@@ -76,12 +76,13 @@ fn load_roots() -> io::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     // Skip unparsable certificates instead of rejecting the whole bundle.
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
-    match roots.is_empty() {
-        true => Err(io::Error::other(format!(
+    if roots.is_empty() {
+        Err(io::Error::other(format!(
             "{} contains no valid certificate",
             file.display()
-        ))),
-        false => Ok(roots),
+        )))
+    } else {
+        Ok(roots)
     }
 }
 

@@ -36,9 +36,10 @@ pub(super) fn create(mtu: u16) -> io::Result<(SyncDevice, Offload)> {
         return Ok((device, Offload::Tunnel));
     }
     device.set_tx_queue_len(QUEUE_PACKETS)?;
-    let offload = match device.udp_gso() {
-        true => Offload::Udp,
-        false => Offload::Tcp,
+    let offload = if device.udp_gso() {
+        Offload::Udp
+    } else {
+        Offload::Tcp
     };
     Ok((device, offload))
 }

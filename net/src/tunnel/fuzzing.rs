@@ -52,7 +52,8 @@ pub fn tunnel_message(bytes: &[u8]) -> Option<()> {
 /// Coalesces the packets in `bytes` with each kind of offload, and checks that segmentation
 /// restores them. Each input packet is prefixed with a two-byte length.
 pub fn packets(bytes: &[u8]) -> Option<()> {
-    let (mut packets, mut rest) = (Vec::new(), bytes);
+    let mut packets = Vec::new();
+    let mut rest = bytes;
     while let Some((length, after)) = rest.split_first_chunk::<2>() {
         let length = usize::from(u16::from_be_bytes(*length));
         let (packet, after) = after.split_at_checked(length)?;
@@ -60,7 +61,8 @@ pub fn packets(bytes: &[u8]) -> Option<()> {
         rest = after;
     }
     for offload in [Offload::Tcp, Offload::Udp, Offload::Tunnel] {
-        let (mut gso_packet, mut start) = (GsoPacket::new(offload), 0);
+        let mut gso_packet = GsoPacket::new(offload);
+        let mut start = 0;
         for (index, packet) in packets.iter().enumerate() {
             if !gso_packet.push(packet) {
                 check_coalesced(gso_packet.finish(), offload, &packets[start..index]);

@@ -200,16 +200,20 @@ impl GsoPacket {
             set_ip_length(&mut packet[INNER_IP..]);
             let pseudo_header = pseudo_header_sum(&packet[INNER_IP..]);
             put(packet, tcp + TCP_CHECKSUM, pseudo_header);
-            header.gso_type = match is_ipv4(&packet[INNER_IP..]) {
-                true => GSO_IN_TUNNEL | GSO_TCP4,
-                false => GSO_IN_TUNNEL | GSO_TCP6,
+            header.gso_type = if is_ipv4(&packet[INNER_IP..]) {
+                GSO_IN_TUNNEL | GSO_TCP4
+            } else {
+                GSO_IN_TUNNEL | GSO_TCP6
             };
-            (header.checksum_start, header.checksum_offset) = (tcp, TCP_CHECKSUM);
-            (header.outer_udp, header.inner_ip) = (IP, INNER_IP);
+            header.checksum_start = tcp;
+            header.checksum_offset = TCP_CHECKSUM;
+            header.outer_udp = IP;
+            header.inner_ip = INNER_IP;
         } else {
             put(packet, IP + UDP_CHECKSUM, pseudo_header_sum(packet));
             header.gso_type = GSO_UDP;
-            (header.checksum_start, header.checksum_offset) = (IP, UDP_CHECKSUM);
+            header.checksum_start = IP;
+            header.checksum_offset = UDP_CHECKSUM;
         }
         header.encode(prefix);
     }

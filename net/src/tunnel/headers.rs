@@ -88,9 +88,10 @@ pub(super) fn set_ip_length(packet: &mut [u8]) {
 /// Returns the sum of the pseudo-header of `packet`, which must have no IP options or extension
 /// headers.
 pub(super) fn pseudo_header_sum(packet: &[u8]) -> u16 {
-    let (addresses, protocol, header) = match is_ipv4(packet) {
-        true => (&packet[12..IP], packet[9], IP),
-        false => (&packet[8..IP6], packet[6], IP6),
+    let (addresses, protocol, header) = if is_ipv4(packet) {
+        (&packet[12..IP], packet[9], IP)
+    } else {
+        (&packet[8..IP6], packet[6], IP6)
     };
     let length = (packet.len() - header) as u16;
     add([sum(addresses), protocol.into(), length])

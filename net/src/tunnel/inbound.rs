@@ -73,12 +73,12 @@ impl Receiver<'_> {
         let answer = |answer: &[u8]| socket.send(from, answer, None);
         match pair.open(message, from, &mut self.plain, answer) {
             Received::Packet(length) => {
-                peer.heard_at(from);
+                peer.record_source(from);
                 if source(&self.plain[..length]) == Some(peer.address) {
                     self.pass_on(length);
                 }
             }
-            Received::Control => peer.heard_at(from),
+            Received::Control => peer.record_source(from),
             Received::Refused => {}
         }
     }

@@ -133,7 +133,8 @@ fn large_packet() -> impl Strategy<Value = (Packet, usize)> {
     let sized = (1..300_usize).prop_flat_map(move |size| (payload(size), Just(size)));
     (sized, any::<bool>()).prop_map(|((payload, size), is_ipv6)| {
         let mut packet = Packet::tcp(payload);
-        (packet.is_ipv6, packet.flags) = (is_ipv6, ACK | PSH);
+        packet.is_ipv6 = is_ipv6;
+        packet.flags = ACK | PSH;
         (packet, size)
     })
 }

@@ -58,8 +58,10 @@ impl<'a> Outbound<'a> {
         let read = self.buffer.get_mut(..length)?;
         let (header, packet) = read.split_at_mut_checked(shared.offload.header_len())?;
         let peer = peers.at(destination(packet)?)?;
-        let (pair, to) = (peer.pair()?, peer.endpoint());
-        let (mut packets, mut bytes) = (0, 0);
+        let pair = peer.pair()?;
+        let to = peer.endpoint();
+        let mut packets = 0;
+        let mut bytes = 0;
         split(&VirtioHeader::decode(header), packet, |segment| {
             packets += 1;
             if segment.len() <= usize::from(shared.mtu) {

@@ -84,10 +84,10 @@ impl Peers {
                     None => Arc::new(Pair::new(id, peers.draw_index(before))),
                 });
             }
-            let former = before.by_address.get(&wanted.address);
-            let former = former.filter(|former| former.configured == wanted.endpoint);
-            let endpoint = former.map_or(pack(wanted.endpoint), |former| {
-                former.endpoint.load(Ordering::Relaxed)
+            let previous = before.by_address.get(&wanted.address);
+            let previous = previous.filter(|previous| previous.configured == wanted.endpoint);
+            let endpoint = previous.map_or(pack(wanted.endpoint), |previous| {
+                previous.endpoint.load(Ordering::Relaxed)
             });
             peers.insert(Peer {
                 address: wanted.address,
@@ -197,7 +197,7 @@ impl Peer {
     }
 
     /// Records the source of a message as the destination for replies.
-    pub(super) fn heard_at(&self, from: SocketAddr) {
+    pub(super) fn record_source(&self, from: SocketAddr) {
         if let SocketAddr::V4(from) = from {
             self.endpoint.store(pack(from), Ordering::Relaxed);
         }

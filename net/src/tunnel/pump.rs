@@ -75,7 +75,8 @@ impl Shared {
     fn poll_or_wait(&self, sources: &[BorrowedFd<'_>], polling: &mut Polling) -> Event {
         if polling.is_due() {
             let start = Instant::now();
-            let (mut event, mut elapsed) = (Event::Timeout, Duration::ZERO);
+            let mut event = Event::Timeout;
+            let mut elapsed = Duration::ZERO;
             while event == Event::Timeout && elapsed < WINDOW {
                 // The process that will reply may be waiting for this CPU.
                 thread::yield_now();
@@ -93,13 +94,16 @@ impl Shared {
 
 /// Carries packets until the tunnel is stopped or its device is deleted.
 pub(super) fn run(shared: &Shared) {
-    let (mut inbound, mut outbound) = (Inbound::new(shared), Outbound::new(shared));
+    let mut inbound = Inbound::new(shared);
+    let mut outbound = Outbound::new(shared);
     let sources = [shared.socket.udp.as_fd(), shared.device.as_fd()];
-    let (mut polling, mut is_busy) = (Polling::default(), false);
+    let mut polling = Polling::default();
+    let mut is_busy = false;
     loop {
-        let event = match is_busy {
-            true => shared.wait(&sources, None),
-            false => shared.poll_or_wait(&sources, &mut polling),
+        let event = if is_busy {
+            shared.wait(&sources, None)
+        } else {
+            shared.poll_or_wait(&sources, &mut polling)
         };
         let received = match event {
             Event::First => inbound.turn(),

@@ -56,8 +56,8 @@ impl Socket {
 
     fn has_room(&self) -> bool {
         let mut wait = [PollFd::new(&self.udp, PollFlags::OUT)];
-        let patience = SEND_TIMEOUT.try_into().ok();
-        poll(&mut wait, patience.as_ref()).is_ok_and(|ready| ready > 0)
+        let time_limit = SEND_TIMEOUT.try_into().ok();
+        poll(&mut wait, time_limit.as_ref()).is_ok_and(|ready| ready > 0)
     }
 }
 

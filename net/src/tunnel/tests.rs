@@ -108,7 +108,8 @@ fn carry(a: &End, b: &End, first: Vec<u8>) -> Vec<Vec<u8>> {
 }
 
 fn introduced() -> (End, End) {
-    let (mut a, mut b) = (End::new(1), End::new(2));
+    let mut a = End::new(1);
+    let mut b = End::new(2);
     a.learn(b.card());
     b.learn(a.card());
     (a, b)

@@ -7,7 +7,7 @@ use std::time::Instant;
 use net::balance::{DesiredPort, DesiredVip};
 
 use crate::containers::{assert_unreachable, hear};
-use crate::lab::{PATIENCE, exec, inside, ip};
+use crate::lab::{WAIT_LIMIT, exec, inside, ip};
 use crate::site::{CLIENT, Site};
 
 const CLIENT6: &str = "fd77::63";
@@ -26,7 +26,7 @@ fn apply_again(site: &mut Site, vips: &[DesiredVip], port: &DesiredPort) {
         let want = site.want(host, vips, from_ref(port));
         let start = Instant::now();
         while !site.lab.hosts[host].try_apply(want.clone()).is_empty() {
-            assert!(start.elapsed() < PATIENCE, "the port is still in use");
+            assert!(start.elapsed() < WAIT_LIMIT, "the port is still in use");
         }
     }
 }

@@ -30,7 +30,8 @@ fn callers_wait_for_a_task_and_are_reported() {
     let mut site = Site::dual();
     put(&mut site, &[]);
     let service = site.overlay.ip(100);
-    let (container, outside) = (site.containers[0].clone(), site.lab.outside());
+    let container = site.containers[0].clone();
+    let outside = site.lab.outside();
     let host = &site.lab.hosts[2];
     let calls: [(&String, IpAddr, u16); 4] = [
         (&container, service.into(), 8080),
@@ -56,8 +57,8 @@ fn callers_wait_for_a_task_and_are_reported() {
     let _server = Server::start(&site.containers[2], 8080, "c");
     put(&mut site, &[21]);
     for caller in callers {
-        let heard = caller.join().unwrap();
-        assert!(heard.starts_with("c "), "{heard}");
+        let replies = caller.join().unwrap();
+        assert!(replies.starts_with("c "), "{replies}");
     }
     for host in &site.lab.hosts {
         eventually("no connection is waiting", || host.called().is_empty());
@@ -83,7 +84,8 @@ fn only_wakeable_services_hold_callers() {
 /// The host relays waiting connections, which bypasses the isolation rules.
 #[test]
 fn a_service_that_sleeps_is_no_way_into_another_network() {
-    let (one, two) = (Overlay::new(1, &[(11, 0)]), Overlay::new(2, &[]));
+    let one = Overlay::new(1, &[(11, 0)]);
+    let two = Overlay::new(2, &[]);
     let mut lab = Lab::new(1);
     for overlay in [&one, &two] {
         lab.add_bridge(0, &overlay.bridge(), overlay.ip(1));

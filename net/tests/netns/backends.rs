@@ -54,15 +54,15 @@ fn taking_a_backend_out_fails_no_connection() {
         site.apply(&[site.vip(&[12, 21])], &[site.port(80, &[12, 21])]);
     }
     for load in [inner, outer, local] {
-        let heard = load.end();
-        let failed: Vec<_> = heard.iter().filter(|it| it.is_err()).collect();
+        let replies = load.end();
+        let failed: Vec<_> = replies.iter().filter(|it| it.is_err()).collect();
         assert!(
             failed.is_empty(),
             "{} of {}: {failed:?}",
             failed.len(),
-            heard.len()
+            replies.len()
         );
-        assert!(heard.len() > 10);
+        assert!(replies.len() > 10);
     }
 }
 
@@ -73,8 +73,8 @@ fn a_removed_backend_gets_no_new_connection() {
     site.apply(&[site.vip(&[12, 21])], &[]);
     site.apply(&[site.vip(&[12])], &[]);
     let caller = site.containers[0].clone();
-    let heard = said(DRAWS, || hear(&caller, site.overlay.ip(100), 8080));
-    assert_eq!(heard, set(&["b 10.0.1.11"]));
+    let replies = said(DRAWS, || hear(&caller, site.overlay.ip(100), 8080));
+    assert_eq!(replies, set(&["b 10.0.1.11"]));
 }
 
 #[test]

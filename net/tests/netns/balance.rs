@@ -7,7 +7,7 @@ use std::time::Instant;
 use net::balance::Protocol;
 
 use crate::containers::{Datagrams, Server, assert_unreachable, call, call_from, hear, start_udp};
-use crate::lab::{Lab, PATIENCE, eventually, exec, inside, ip};
+use crate::lab::{Lab, WAIT_LIMIT, eventually, exec, inside, ip};
 use crate::site::{CLIENT, DRAWS, Site, said, set};
 use crate::wants::{Overlay, published, want};
 
@@ -29,12 +29,12 @@ fn a_service_address_reaches_every_backend_with_the_callers_address() {
     site.apply(&[site.vip(&[12, 21])], &[]);
     let vip = site.overlay.ip(100);
     let caller = site.containers[0].clone();
-    let heard = said(DRAWS, || hear(&caller, vip, 8080));
-    assert_eq!(heard, set(&["b 10.0.1.11", "c 10.0.1.11"]));
+    let replies = said(DRAWS, || hear(&caller, vip, 8080));
+    assert_eq!(replies, set(&["b 10.0.1.11", "c 10.0.1.11"]));
     let caller = site.containers[2].clone();
-    let heard = said(DRAWS, || hear(&caller, vip, 8080));
+    let replies = said(DRAWS, || hear(&caller, vip, 8080));
     // A hairpin connection is masqueraded, so the container sees its host's address.
-    assert_eq!(heard, set(&["b 10.0.1.21", "c 10.0.1.2"]));
+    assert_eq!(replies, set(&["b 10.0.1.21", "c 10.0.1.2"]));
 }
 
 #[test]
@@ -56,9 +56,9 @@ fn a_published_port_answers_on_every_host_and_sees_the_client() {
     let outside = site.lab.outside();
     for host in 0..3 {
         let address = site.lab.hosts[host].address;
-        let heard = said(DRAWS, || hear(&outside, address, 80));
+        let replies = said(DRAWS, || hear(&outside, address, 80));
         let both = [format!("a {CLIENT}"), format!("c {CLIENT}")];
-        assert_eq!(heard, both.into_iter().collect(), "host {host}");
+        assert_eq!(replies, both.into_iter().collect(), "host {host}");
     }
 }
 
@@ -129,8 +129,8 @@ fn replies_to_outside_clients_are_bridged_and_not_routed() {
                  add rule ip block o ip saddr 10.0.1.21 drop";
     exec(&site.lab.hosts[1].space, "nft", block);
     let receiver = site.lab.hosts[2].address;
-    let heard = hear(&site.lab.outside(), receiver, 80);
-    assert_eq!(heard, format!("c {CLIENT}"));
+    let replies = hear(&site.lab.outside(), receiver, 80);
+    assert_eq!(replies, format!("c {CLIENT}"));
 }
 
 #[test]
@@ -161,8 +161,8 @@ fn a_container_reaches_a_published_port_by_any_host() {
     site.apply(&[], &[site.port(80, &[12, 21])]);
     let caller = site.containers[0].clone();
     let own = site.lab.hosts[0].address;
-    let heard = said(DRAWS, || hear(&caller, own, 80));
-    assert_eq!(heard, set(&["b 10.0.1.11", "c 10.0.1.11"]));
+    let replies = said(DRAWS, || hear(&caller, own, 80));
+    assert_eq!(replies, set(&["b 10.0.1.11", "c 10.0.1.11"]));
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn a_port_that_another_process_has_stays_its_own_and_is_named() {
     // The port may already be held before this apply, because the data path retries by itself.
     let start = Instant::now();
     while !site.lab.hosts[0].try_apply(want.clone()).is_empty() {
-        assert!(start.elapsed() < PATIENCE, "port 80 is still in use");
+        assert!(start.elapsed() < WAIT_LIMIT, "port 80 is still in use");
     }
     assert_eq!(hear(&outside, host, 80), format!("a {CLIENT}"));
 }

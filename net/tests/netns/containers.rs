@@ -88,9 +88,9 @@ pub(crate) fn assert_unreachable(space: &str, address: impl Into<IpAddr>, port: 
 pub(crate) fn call_here(address: SocketAddr) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, DEADLINE)?;
     stream.set_read_timeout(Some(DEADLINE))?;
-    let mut said = String::new();
-    stream.read_to_string(&mut said)?;
-    Ok(said)
+    let mut output = String::new();
+    stream.read_to_string(&mut output)?;
+    Ok(output)
 }
 
 /// Connects from the source port `from`, which other connections may use too.
@@ -140,8 +140,8 @@ impl Datagrams {
         self.0.send(&vec![b'?'; length])?;
         let mut datagram = [0; 10_000];
         let length = self.0.recv(&mut datagram)?;
-        let said = String::from_utf8_lossy(&datagram[..length]);
-        Ok(said.trim_end().to_owned())
+        let output = String::from_utf8_lossy(&datagram[..length]);
+        Ok(output.trim_end().to_owned())
     }
 }
 
@@ -168,11 +168,11 @@ impl Knock {
     pub(crate) fn hear(self) -> io::Result<String> {
         let mut stream = TcpStream::from(self.0);
         stream.set_read_timeout(Some(DEADLINE))?;
-        let mut said = String::new();
+        let mut output = String::new();
         // Connecting may need a retransmitted SYN.
         eventually("connected", || stream.peer_addr().is_ok());
-        stream.read_to_string(&mut said)?;
-        Ok(said)
+        stream.read_to_string(&mut output)?;
+        Ok(output)
     }
 }
 
@@ -188,15 +188,17 @@ impl Load {
         let address = address.into();
         let stop = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
         let calls = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
-        let (space, stopped, ended) = (space.to_owned(), stop.clone(), calls.clone());
+        let space = space.to_owned();
+        let stopped = stop.clone();
+        let ended = calls.clone();
         let thread = thread::spawn(move || {
             enter(&space);
-            let mut said = Vec::new();
+            let mut output = Vec::new();
             while !stopped.load(std::sync::atomic::Ordering::Relaxed) {
-                said.push(call_here(SocketAddr::from((address, port))));
-                ended.store(said.len(), std::sync::atomic::Ordering::Relaxed);
+                output.push(call_here(SocketAddr::from((address, port))));
+                ended.store(output.len(), std::sync::atomic::Ordering::Relaxed);
             }
-            said
+            output
         });
         Self {
             stop,

@@ -35,10 +35,10 @@ fn serve(containers: &[String]) -> Vec<Server> {
 }
 
 /// Counts the responses per server.
-fn answers(heard: impl Iterator<Item = String>) -> BTreeMap<char, usize> {
+fn answers(replies: impl Iterator<Item = String>) -> BTreeMap<char, usize> {
     let mut answers = BTreeMap::new();
-    for said in heard {
-        let name = said.chars().next().unwrap_or('?');
+    for output in replies {
+        let name = output.chars().next().unwrap_or('?');
         *answers.entry(name).or_default() += 1;
     }
     answers
@@ -54,8 +54,8 @@ fn a_service_that_calls_itself_never_fails() {
             want.balance.vips = vec![vip(&overlay, 100, backends)];
             lab.hosts[host].apply(want);
         }
-        let heard = (0..CALLS).map(|_| hear(&containers[0], overlay.ip(100), 8080));
-        let answers = answers(heard);
+        let replies = (0..CALLS).map(|_| hear(&containers[0], overlay.ip(100), 8080));
+        let answers = answers(replies);
         assert_eq!(answers.len(), backends.len(), "{answers:?}");
         assert_eq!(answers.values().sum::<usize>(), CALLS);
     }
@@ -68,8 +68,8 @@ fn backend_with_three_slots_gets_triple_the_traffic() {
     let mut want = want(from_ref(&overlay), 0, 2);
     want.balance.vips = vec![vip(&overlay, 100, &[11, 11, 12, 11])];
     lab.hosts[0].apply(want);
-    let heard = (0..CALLS).map(|_| hear(&lab.hosts[0].space, overlay.ip(100), 8080));
-    let answers = answers(heard);
+    let replies = (0..CALLS).map(|_| hear(&lab.hosts[0].space, overlay.ip(100), 8080));
+    let answers = answers(replies);
     // Eight standard deviations on either side of 750.
     assert!((640..860).contains(&answers[&'a']), "{answers:?}");
 }

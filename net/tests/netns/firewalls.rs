@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use net::balance::ProxyProtocol;
 
 use crate::containers::{Server, assert_unreachable, hear};
-use crate::lab::{PATIENCE, exec, inside, ip};
+use crate::lab::{WAIT_LIMIT, exec, inside, ip};
 use crate::reach::{self, Kind, Probe};
 use crate::site::{DRAWS, Site, said, set};
 
@@ -58,7 +58,7 @@ fn apply(site: &mut Site) {
 fn asks(space: &str, gateway: Ipv4Addr) -> bool {
     let resolver = SocketAddr::from((gateway, 53));
     inside(space, || {
-        TcpStream::connect_timeout(&resolver, PATIENCE).is_ok()
+        TcpStream::connect_timeout(&resolver, WAIT_LIMIT).is_ok()
     })
 }
 
@@ -162,7 +162,8 @@ fn dropping_table_is_reported_with_the_fix() {
          add rule inet own in meta l4proto { icmp, ipv6-icmp } accept; \
          add rule inet own in udp dport 4789 accept",
     );
-    let (vips, ports) = ([site.vip(&[12, 21])], [site.port(80, &[12, 21])]);
+    let vips = [site.vip(&[12, 21])];
+    let ports = [site.port(80, &[12, 21])];
     for host in 0..3 {
         let want = site.want(host, &vips, &ports);
         let problems = site.lab.hosts[host].try_apply(want);

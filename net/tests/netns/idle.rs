@@ -58,10 +58,10 @@ fn an_idle_connection_is_known_for_days_on_every_host_that_it_passes() {
     }
     for (client, server) in [&mut balanced, &mut relayed] {
         server.write_all(b"!").unwrap();
-        let mut said = [0];
-        client.read_exact(&mut said).unwrap();
+        let mut output = [0];
+        client.read_exact(&mut output).unwrap();
         client.set_nonblocking(true).unwrap();
-        let silent = client.read(&mut said).unwrap_err();
-        assert_eq!((said, silent.kind()), (*b"!", ErrorKind::WouldBlock));
+        let silent = client.read(&mut output).unwrap_err();
+        assert_eq!((output, silent.kind()), (*b"!", ErrorKind::WouldBlock));
     }
 }

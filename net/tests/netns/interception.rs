@@ -9,7 +9,7 @@ use hickory_proto::rr::RecordType;
 use net::datapath::DesiredState;
 use net::dns::LISTEN_PORT;
 
-use crate::lab::{Lab, PATIENCE, eventually, exec, inside, ip};
+use crate::lab::{Lab, WAIT_LIMIT, eventually, exec, inside, ip};
 use crate::names::{addresses, ask, ask_tcp, code, mock_resolver, outside_address, question, site};
 use crate::wants::{Overlay, want};
 
@@ -180,7 +180,7 @@ fn a_client_that_reuses_its_source_port_follows_the_rules() {
     let (mut lab, open, closed) = site(&[]);
     let container = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
     let socket = inside(&container.space, || UdpSocket::bind("127.0.0.1:0").unwrap());
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let resolve = || {
         socket
             .send_to(&question("web.", RecordType::A), (EMBEDDED, 53))

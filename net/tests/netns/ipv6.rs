@@ -21,12 +21,12 @@ fn a_service_address_reaches_every_backend_with_the_callers_address() {
     site.apply(&[site.vip(&[12, 21])], &[]);
     let vip = site.overlay.ip6(100);
     let caller = site.containers[0].clone();
-    let heard = said(DRAWS, || hear(&caller, vip, 8080));
-    assert_eq!(heard, set(&["b fd00:0:0:1::b", "c fd00:0:0:1::b"]));
+    let replies = said(DRAWS, || hear(&caller, vip, 8080));
+    assert_eq!(replies, set(&["b fd00:0:0:1::b", "c fd00:0:0:1::b"]));
     let caller = site.containers[2].clone();
-    let heard = said(DRAWS, || hear(&caller, vip, 8080));
+    let replies = said(DRAWS, || hear(&caller, vip, 8080));
     // A hairpin connection is masqueraded, so the container sees its host's address.
-    assert_eq!(heard, set(&["b fd00:0:0:1::15", "c fd00:0:0:1::2"]));
+    assert_eq!(replies, set(&["b fd00:0:0:1::15", "c fd00:0:0:1::2"]));
     // Containers also reach each other directly.
     let direct = hear(&caller, site.overlay.ip6(11), 8080);
     assert_eq!(direct, "a fd00:0:0:1::15");
@@ -40,9 +40,9 @@ fn a_published_port_answers_on_every_host_and_sees_the_client() {
     let outside = site.lab.outside();
     for host in 0..3 {
         let address = site.lab.hosts[host].address6;
-        let heard = said(DRAWS, || hear(&outside, address, 80));
+        let replies = said(DRAWS, || hear(&outside, address, 80));
         let both = [format!("a {CLIENT}"), format!("c {CLIENT}")];
-        assert_eq!(heard, both.into_iter().collect(), "host {host}");
+        assert_eq!(replies, both.into_iter().collect(), "host {host}");
     }
 }
 
@@ -118,10 +118,10 @@ fn taking_a_backend_out_fails_no_connection() {
         site.apply(&[site.vip(&[12, 21])], &[site.port(80, &[12, 21])]);
     }
     for load in [inner, outer] {
-        let heard = load.end();
-        let failed: Vec<_> = heard.iter().filter(|it| it.is_err()).collect();
-        assert!(failed.is_empty(), "of {}: {failed:?}", heard.len());
-        assert!(heard.len() > 10);
+        let replies = load.end();
+        let failed: Vec<_> = replies.iter().filter(|it| it.is_err()).collect();
+        assert!(failed.is_empty(), "of {}: {failed:?}", replies.len());
+        assert!(replies.len() > 10);
     }
 }
 
@@ -195,8 +195,8 @@ fn outside_clients_cannot_bypass_the_balancer() {
     for last in [11, 21] {
         assert_unreachable(&outside, site.overlay.ip6(last), 8080);
     }
-    let heard = said(DRAWS, || hear(&outside, site.lab.hosts[0].address6, 80));
-    assert_eq!(heard.len(), 2);
+    let replies = said(DRAWS, || hear(&outside, site.lab.hosts[0].address6, 80));
+    assert_eq!(replies.len(), 2);
 }
 
 #[test]

@@ -49,8 +49,10 @@ const DNS: &[Kind] = &[Kind::Tcp, Kind::Dns];
 
 /// The resolver and VXLAN speak IPv4 only.
 fn destination(nodes: &Nodes, name: &str) -> (Vec<IpAddr>, u16, &'static [Kind]) {
-    let (vip, gateway) = (nodes.on(APP, 100).to_vec(), nodes.on(APP, 1).to_vec());
-    let (first, second) = (nodes.node(0).to_vec(), nodes.node(1).to_vec());
+    let vip = nodes.on(APP, 100).to_vec();
+    let gateway = nodes.on(APP, 1).to_vec();
+    let first = nodes.node(0).to_vec();
+    let second = nodes.node(1).to_vec();
     let pair = |v4: Ipv4Addr, v6: Ipv6Addr| vec![v4.into(), v6.into()];
     match name {
         "VIP" => (vip, 8080, BOTH),

@@ -16,7 +16,7 @@ use nix::sched::{CloneFlags, setns};
 use tokio::runtime::{Builder, Runtime};
 
 /// Timeout for anything that a test waits for.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 static LABS: AtomicU32 = AtomicU32::new(0);
 
@@ -321,7 +321,7 @@ impl Drop for Host {
             self.run(async move { drop(path) });
         }
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_timeout(PATIENCE);
+            runtime.shutdown_timeout(WAIT_LIMIT);
         }
     }
 }
@@ -356,7 +356,7 @@ pub(crate) fn eventually(what: &str, mut ready: impl FnMut() -> bool) {
     let start = Instant::now();
     while !ready() {
         assert!(
-            start.elapsed() < PATIENCE,
+            start.elapsed() < WAIT_LIMIT,
             "timed out waiting until: {what}"
         );
         thread::sleep(Duration::from_millis(5));

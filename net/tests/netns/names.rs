@@ -11,7 +11,7 @@ use net::balance::Protocol;
 use net::dns::StackNames;
 
 use crate::containers::{Server, hear};
-use crate::lab::{Lab, PATIENCE, eventually, inside};
+use crate::lab::{Lab, WAIT_LIMIT, eventually, inside};
 use crate::wants::{Overlay, published, vip, want};
 
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -191,7 +191,7 @@ pub(crate) fn mock_resolver(space: &str, address: SocketAddr, mark: u8) {
         message.to_vec().unwrap()
     };
     let socket = inside(space, || UdpSocket::bind(address).unwrap());
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     std::thread::spawn(move || {
         let mut datagram = [0; 2000];
         while let Ok((length, client)) = socket.recv_from(&mut datagram) {
@@ -201,7 +201,7 @@ pub(crate) fn mock_resolver(space: &str, address: SocketAddr, mark: u8) {
     let listener = inside(space, || TcpListener::bind(address).unwrap());
     // The timeout also applies to `accept`, and so ends the thread.
     socket2::SockRef::from(&listener)
-        .set_read_timeout(Some(PATIENCE))
+        .set_read_timeout(Some(WAIT_LIMIT))
         .unwrap();
     std::thread::spawn(move || {
         while let Ok((mut stream, _)) = listener.accept() {

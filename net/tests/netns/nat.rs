@@ -39,7 +39,8 @@ fn add_nat(lab: &Lab) {
                     net.ipv4.conf.eth0.send_redirects=0";
     exec(&router, "sysctl", switches);
     for (number, host) in lab.hosts.iter().enumerate() {
-        let (private, public) = (host.address, public(number));
+        let private = host.address;
+        let public = public(number);
         let inward = format!("-t nat -A PREROUTING -d {public} -j DNAT --to {private}");
         let outward = format!("-t nat -A POSTROUTING -s {private} -j SNAT --to {public}");
         exec(&router, "iptables", &inward);
@@ -83,7 +84,8 @@ fn nodes_that_know_only_public_addresses_carry_every_kind_of_overlay() {
 fn packets_from_a_peers_private_address_are_accepted_once_it_is_known() {
     let (mut lab, overlay, first, second) = pair_with(false, &[]);
     add_nat(&lab);
-    let (own, private) = (lab.hosts[0].address, lab.hosts[1].address);
+    let own = lab.hosts[0].address;
+    let private = lab.hosts[1].address;
     // The first node sends to the second one's public address, and the second one
     // answers directly.
     lab.hosts[1].apply({

@@ -7,7 +7,7 @@ use net::balance::{DesiredPort, Protocol};
 use net::dns::LISTEN_PORT;
 
 use crate::containers::{Datagrams, Server, hear, start_udp};
-use crate::lab::{PATIENCE, exec, inside, ip};
+use crate::lab::{WAIT_LIMIT, exec, inside, ip};
 use crate::nodes::{APP, DOCKER0, ENGINES, INTERNAL, Nodes, OTHER};
 use crate::reach::{Kind, Probe, check, start_sink};
 use crate::site::CLIENT;
@@ -61,8 +61,8 @@ fn an_internal_network_is_reached_by_its_published_ports_alone() {
                 assert_eq!(Datagrams::new(&outside, to, port).ask().unwrap(), expected);
                 assert_eq!(hear(space, to, port), format!("{name} {to}"));
             }
-            let heard = hear(space, Ipv4Addr::LOCALHOST, port);
-            assert_eq!(heard, format!("{name} {gateway}"));
+            let replies = hear(space, Ipv4Addr::LOCALHOST, port);
+            assert_eq!(replies, format!("{name} {gateway}"));
         }
         let relayed = hear(space, Ipv6Addr::LOCALHOST, 81);
         assert_eq!(relayed, format!("only {gateway}"));
@@ -91,7 +91,8 @@ fn an_internal_network_is_reached_by_its_published_ports_alone() {
 #[test]
 fn a_masqueraded_port_shows_the_entry_node_and_the_vip_shows_the_caller() {
     let mut nodes = Nodes::new();
-    let (task, caller) = (nodes.add_task(0, &[APP], 11), nodes.add_task(1, &[APP], 21));
+    let task = nodes.add_task(0, &[APP], 11);
+    let caller = nodes.add_task(1, &[APP], 21);
     // Like a task whose default route is on a macvlan network, it has no way back
     // to a client through the overlay.
     ip(&task, "route del default");
@@ -139,7 +140,7 @@ fn assert_resolves(space: &str, socket: Option<&UdpSocket>) {
     let resolver = SocketAddr::from(([10, 0, 1, 1], 53));
     let fresh = inside(space, || UdpSocket::bind("0.0.0.0:0").unwrap());
     let socket = socket.unwrap_or(&fresh);
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let query = b"ID\x01\0\0\x01\0\0\0\0\0\0\x01a\0\0\x01\0\x01";
     socket.send_to(query, resolver).unwrap();
     let mut answer = [0; 600];
@@ -151,13 +152,12 @@ fn assert_resolves(space: &str, socket: Option<&UdpSocket>) {
 #[test]
 fn port_53_of_the_host_is_free_for_a_container() {
     let mut nodes = Nodes::new();
-    let (member, stranger) = (
-        nodes.add_task(0, &[APP], 12),
-        nodes.add_task(0, &[OTHER], 12),
-    );
+    let member = nodes.add_task(0, &[APP], 12);
+    let stranger = nodes.add_task(0, &[OTHER], 12);
     let server = nodes.add_plain();
     nodes.apply(|_| {});
-    let (host, address) = (nodes.lab.hosts[0].space.clone(), nodes.node(0)[0]);
+    let host = nodes.lab.hosts[0].space.clone();
+    let address = nodes.node(0)[0];
     let outside = nodes.lab.outside();
     let _own = Server::start(&host, 53, "host");
     start_udp(&host, 53, "host");
@@ -195,7 +195,8 @@ fn the_resolvers_ports_can_be_published() {
             want.balance.published.extend(both);
         }
     });
-    let (outside, expected) = (nodes.lab.outside(), format!("a {CLIENT}"));
+    let outside = nodes.lab.outside();
+    let expected = format!("a {CLIENT}");
     for (host, port) in [(0, 53), (1, 53), (0, LISTEN_PORT), (1, LISTEN_PORT)] {
         let to = nodes.node(host)[0];
         assert_eq!(hear(&outside, to, port), expected);
@@ -212,7 +213,7 @@ fn a_lookup_from_a_source_port_used_before_the_redirect_is_answered() {
     nodes.load_engine_rules(ENGINES[0]);
     let host = &nodes.lab.hosts[0].space;
     let previous = inside(host, || UdpSocket::bind("10.0.1.1:53").unwrap());
-    previous.set_read_timeout(Some(PATIENCE)).unwrap();
+    previous.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let client = inside(&task, || UdpSocket::bind("0.0.0.0:0").unwrap());
     client.send_to(b"?", "10.0.1.1:53").unwrap();
     previous.recv(&mut [0]).unwrap();
@@ -226,10 +227,8 @@ fn a_lookup_from_a_source_port_used_before_the_redirect_is_answered() {
 fn ports_that_the_engine_publishes_are_reached_through_its_own_rules() {
     for engine in ENGINES {
         let mut nodes = Nodes::new();
-        let (app, internal) = (
-            nodes.add_task(0, &[APP], 11),
-            nodes.add_task(0, &[INTERNAL], 11),
-        );
+        let app = nodes.add_task(0, &[APP], 11);
+        let internal = nodes.add_task(0, &[INTERNAL], 11);
         let plain = nodes.add_plain();
         let _servers = [&app, &internal, &plain].map(|space| Server::start(space, 80, "a"));
         start_sink(&internal, "::", 8080);
@@ -239,7 +238,8 @@ fn ports_that_the_engine_publishes_are_reached_through_its_own_rules() {
         nodes.load_engine_rules(engine);
         let port = published(Protocol::Udp, 81, &[nodes.overlays[INTERNAL].ip(11)]);
         nodes.apply(|want| want.balance.published = vec![port.clone()]);
-        let (node, outside) = (nodes.node(0)[0], nodes.lab.outside());
+        let node = nodes.node(0)[0];
+        let outside = nodes.lab.outside();
         let tcp =
             |space: &str, to: IpAddr, port, open| Probe::new(space, Kind::Tcp, (to, port), open);
         let mut probes = vec![

@@ -99,8 +99,10 @@ fn proxy_protocol_reports_clients_from_every_origin() {
     let outside = site.lab.outside();
     for port in [81, 82] {
         for host in &site.lab.hosts {
-            let (four, six): (IpAddr, IpAddr) = (host.address.into(), host.address6.into());
-            let (own, own6) = (Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into());
+            let four: IpAddr = host.address.into();
+            let six: IpAddr = host.address6.into();
+            let own = Ipv4Addr::LOCALHOST.into();
+            let own6 = Ipv6Addr::LOCALHOST.into();
             for (space, to, client) in [
                 (&outside, four, "192.168.77.99"),
                 (&outside, six, "fd77::63"),
@@ -109,18 +111,18 @@ fn proxy_protocol_reports_clients_from_every_origin() {
                 (&host.space, four, &four.to_string()),
                 (&host.space, six, &six.to_string()),
             ] {
-                let heard = said(DRAWS, || hear(space, to, port));
+                let replies = said(DRAWS, || hear(space, to, port));
                 let both = ["b", "c"].map(|name| format!("{name} {client} {to}"));
-                assert_eq!(heard, both.into(), "{to}:{port}");
+                assert_eq!(replies, both.into(), "{to}:{port}");
             }
         }
         let host = &site.lab.hosts[0];
         let to = host.address;
-        let heard = said(DRAWS, || hear(container, to, port));
+        let replies = said(DRAWS, || hear(container, to, port));
         let both = ["b", "c"].map(|name| format!("{name} 10.0.1.11 {to}"));
-        assert_eq!(heard, both.into());
-        let heard = hear(container, host.address6, port);
-        assert!(heard.ends_with(&format!("fd00:0:0:1::b {}", host.address6)));
+        assert_eq!(replies, both.into());
+        let replies = hear(container, host.address6, port);
+        assert!(replies.ends_with(&format!("fd00:0:0:1::b {}", host.address6)));
     }
     // Nothing else on the host is open to containers.
     let _other = inside(&site.lab.hosts[0].space, || TcpListener::bind("0.0.0.0:83"));
@@ -146,16 +148,16 @@ fn taking_a_backend_out_fails_no_connection() {
         servers.push(Told::start(&site.containers[2], "c"));
         site.apply(&[site.vip(&[12, 21])], &port(&site, &[12, 21]));
     }
-    let heard = load.end();
-    let failed: Vec<_> = heard.iter().filter(|it| it.is_err()).collect();
-    assert!(failed.is_empty(), "of {}: {failed:?}", heard.len());
-    assert!(heard.len() > 10);
+    let replies = load.end();
+    let failed: Vec<_> = replies.iter().filter(|it| it.is_err()).collect();
+    assert!(failed.is_empty(), "of {}: {failed:?}", replies.len());
+    assert!(replies.len() > 10);
     // Without a header, the kernel balances the same port again.
     site.apply(&[site.vip(&[12])], &[site.port(80, &[12])]);
     drop(servers);
     let _server = crate::containers::Server::start(&site.containers[1], 8080, "b");
-    let heard = said(1, || {
+    let replies = said(1, || {
         hear(&site.lab.outside(), site.lab.hosts[2].address, 80)
     });
-    assert_eq!(heard, set(&["b 192.168.77.99"]));
+    assert_eq!(replies, set(&["b 192.168.77.99"]));
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use net::overlay::mac_of;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::lab::{PATIENCE, enter, inside};
+use crate::lab::{WAIT_LIMIT, enter, inside};
 
 /// How long one attempt waits for an answer.
 const ATTEMPT: Duration = Duration::from_millis(400);
@@ -98,7 +98,7 @@ impl Probe {
     fn run(&self) -> bool {
         enter(&self.space);
         let token = TOKENS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-        let end = Instant::now() + if self.is_open { PATIENCE } else { SILENCE };
+        let end = Instant::now() + if self.is_open { WAIT_LIMIT } else { SILENCE };
         // An open UDP port must answer too. An injected packet has no way back.
         let is_delivery_enough = !self.is_open || matches!(self.kind, Kind::Vxlan(_));
         while Instant::now() < end {
@@ -143,7 +143,8 @@ impl Probe {
 }
 
 fn encapsulated(last: u8, payload: &[u8]) -> Vec<u8> {
-    let (from, to) = (Ipv4Addr::new(10, 0, 1, 77), Ipv4Addr::new(10, 0, 1, last));
+    let from = Ipv4Addr::new(10, 0, 1, 77);
+    let to = Ipv4Addr::new(10, 0, 1, last);
     let length = u8::try_from(payload.len()).unwrap();
     let fields = [0x45, 0, 0, 28 + length, 0, 0, 0, 0, 64, 17, 0, 0];
     let mut header = [&fields[..], &from.octets(), &to.octets()].concat();

@@ -44,7 +44,8 @@ fn outbound_traffic_needs_no_engine_rule_and_an_operators_snat_wins() {
 fn the_engines_rules_are_restored_after_every_kind_of_flush() {
     for engine in ENGINES {
         let mut nodes = Nodes::new();
-        let (task, plain) = (nodes.add_task(0, &[APP], 11), nodes.add_plain());
+        let task = nodes.add_task(0, &[APP], 11);
+        let plain = nodes.add_plain();
         let outside = nodes.lab.outside();
         let _servers = [&task, &outside].map(|space| Server::start(space, 80, "a"));
         nodes.load_engine_rules(engine);

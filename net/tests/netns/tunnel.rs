@@ -25,10 +25,7 @@ const WAYS: [&[usize]; 4] = [&[0, 1], &[], &[0], &[1]];
 
 /// Returns those of [`WAYS`] that this kernel supports, and prints a note if that is not all.
 fn ways() -> &'static [&'static [usize]] {
-    match kernel_can() {
-        true => &WAYS,
-        false => &WAYS[..1],
-    }
+    if kernel_can() { &WAYS } else { &WAYS[..1] }
 }
 
 fn kernel_can() -> bool {
@@ -119,8 +116,8 @@ fn capture_between(encrypted: bool, in_user_space: &'static [usize]) {
     let capture = Capture::start(&lab);
     let _server = Server::start(&second, 8080, CANARY);
     for _ in 0..20 {
-        let said = hear(&first, overlay.ip(21), 8080);
-        assert_eq!(said, format!("{CANARY} 10.0.1.11"));
+        let output = hear(&first, overlay.ip(21), 8080);
+        assert_eq!(output, format!("{CANARY} 10.0.1.11"));
     }
     start_udp(&second, 9, CANARY);
     let datagrams = Datagrams::new(&first, overlay.ip(21), 9);
@@ -339,12 +336,12 @@ fn change_keys(in_user_space: &'static [usize]) {
         }
         keys = [keys[1].clone(), PrivateKey::generate()];
     }
-    let said = load.end();
-    let failed = said.iter().filter(|it| it.is_err()).count();
+    let output = load.end();
+    let failed = output.iter().filter(|it| it.is_err()).count();
     println!(
         "in user space {in_user_space:?}: {} calls while keys changed, {failed} failed",
-        said.len()
+        output.len()
     );
-    assert!(said.len() >= 48, "{}", said.len());
+    assert!(output.len() >= 48, "{}", output.len());
     assert_eq!(failed, 0);
 }

@@ -22,7 +22,9 @@ fn pattern(length: usize) -> Vec<u8> {
 fn exchange(stream: &TcpStream, bytes: &[u8]) -> Vec<u8> {
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
     stream.set_write_timeout(Some(DEADLINE)).unwrap();
-    let (mut reader, mut writer, mut received) = (stream, stream, Vec::new());
+    let mut reader = stream;
+    let mut writer = stream;
+    let mut received = Vec::new();
     thread::scope(|scope| {
         scope.spawn(move || {
             writer.write_all(bytes).unwrap();

@@ -71,33 +71,35 @@ fn name(answer: &str) -> String {
 #[test]
 fn each_backend_is_reached_on_its_own_port_and_other_ports_are_refused() {
     let mut site = Site::dual();
-    let (_servers, _unmapped) = (serve(&site), site.serve());
+    let _servers = serve(&site);
+    let _unmapped = site.serve();
     let port = mapped(&site, Protocol::Tcp, &[(12, 8081), (21, 8082)]);
     apply(&mut site, &[port]);
     let caller = &site.containers[0];
     for (vip, own) in both(&site, 100).into_iter().zip(both(&site, 11)) {
-        let heard = said(DRAWS, || hear(caller, vip, 80));
+        let replies = said(DRAWS, || hear(caller, vip, 80));
         assert_eq!(
-            heard,
+            replies,
             set(&[&format!("blue {own}"), &format!("green {own}")])
         );
         // A backend that picks itself is served too.
-        let heard = said(DRAWS, || name(&hear(&site.containers[1], vip, 80)));
-        assert_eq!(heard, set(&["blue", "green"]));
+        let replies = said(DRAWS, || name(&hear(&site.containers[1], vip, 80)));
+        assert_eq!(replies, set(&["blue", "green"]));
         for port in [8080, 8081, 8000] {
             let refused = call(caller, vip, port).unwrap_err();
             assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
         }
         assert!(Datagrams::new(caller, vip, 80).ask().is_err());
     }
-    let (outside, host) = (site.lab.outside(), &site.lab.hosts[2]);
+    let outside = site.lab.outside();
+    let host = &site.lab.hosts[2];
     for (address, client) in [
         (IpAddr::from(host.address), CLIENT),
         (host.address6.into(), "fd77::63"),
     ] {
-        let heard = said(DRAWS, || hear(&outside, address, 8000));
+        let replies = said(DRAWS, || hear(&outside, address, 8000));
         let expected = [format!("blue {client}"), format!("green {client}")];
-        assert_eq!(heard, expected.into());
+        assert_eq!(replies, expected.into());
     }
     let relayed = said(DRAWS, || hear(&host.space, Ipv6Addr::LOCALHOST, 8000));
     assert_eq!(relayed, set(&["blue 10.0.1.3", "green 10.0.1.3"]));
@@ -110,10 +112,10 @@ fn a_sticky_port_keeps_a_client_on_one_backend() {
     let mut port = mapped(&site, Protocol::Tcp, &[(12, 8081), (21, 8082)]);
     port.sticky = true;
     apply(&mut site, &[port]);
-    let heard = said(DRAWS, || {
+    let replies = said(DRAWS, || {
         hear(&site.containers[0], site.overlay.ip(100), 80)
     });
-    assert_eq!(heard.len(), 1, "{heard:?}");
+    assert_eq!(replies.len(), 1, "{replies:?}");
 }
 
 #[test]
@@ -124,13 +126,14 @@ fn switching_backends_fails_no_request_and_changes_no_rule() {
     apply(&mut site, &ports[0]);
     let host = site.lab.hosts[0].space.clone();
     let rules = || exec(&host, "nft", "--terse --handle list ruleset");
-    let (before, caller) = (rules(), site.containers[0].clone());
+    let before = rules();
+    let caller = site.containers[0].clone();
     let [v4, v6] = both(&site, 100).map(|vip| Load::start(&caller, vip, 80));
     let outer = Load::start(&site.lab.outside(), site.lab.hosts[2].address, 8000);
     for round in 1..=10 {
         apply(&mut site, &ports[round % 2]);
-        let heard = hear(&caller, site.overlay.ip(100), 80);
-        assert_eq!(name(&heard), ["blue", "green"][round % 2]);
+        let replies = hear(&caller, site.overlay.ip(100), 80);
+        assert_eq!(name(&replies), ["blue", "green"][round % 2]);
     }
     for load in [v4, v6, outer] {
         eventually("the client has made requests", || load.calls() > 10);
@@ -151,7 +154,8 @@ fn a_switch_keeps_tcp_connections_and_moves_udp_flows() {
     let [before, after] = [(12, 8081), (21, 8082)]
         .map(|it| [Protocol::Tcp, Protocol::Udp].map(|protocol| mapped(&site, protocol, &[it])));
     apply(&mut site, &before);
-    let (caller, vip) = (site.containers[0].clone(), site.overlay.ip(100));
+    let caller = site.containers[0].clone();
+    let vip = site.overlay.ip(100);
     let mut client = inside(&caller, || TcpStream::connect((vip, 80)).unwrap());
     let (mut server, _) = blue.accept().unwrap();
     let flows = [
@@ -159,12 +163,14 @@ fn a_switch_keeps_tcp_connections_and_moves_udp_flows() {
         Datagrams::new(&caller, site.overlay.ip6(100), 80),
         Datagrams::new(&site.lab.outside(), site.lab.hosts[2].address, 8000),
     ];
-    let heard = || flows.each_ref().map(|flow| name(&flow.ask().unwrap()));
-    assert_eq!(heard(), ["blue"; 3]);
+    let replies = || flows.each_ref().map(|flow| name(&flow.ask().unwrap()));
+    assert_eq!(replies(), ["blue"; 3]);
     apply(&mut site, &after);
-    assert_eq!(heard(), ["green"; 3]);
+    assert_eq!(replies(), ["green"; 3]);
     client.write_all(b"!").unwrap();
-    server.set_read_timeout(Some(crate::lab::PATIENCE)).unwrap();
+    server
+        .set_read_timeout(Some(crate::lab::WAIT_LIMIT))
+        .unwrap();
     server.read_exact(&mut [0]).unwrap();
 }
 
@@ -185,8 +191,8 @@ fn lost_elements_are_reported_and_restored() {
             .contains(&drift.to_owned())
     );
     host.reconcile();
-    let heard = hear(&site.containers[0], site.overlay.ip(100), 80);
-    assert_eq!(heard, "green 10.0.1.11");
+    let replies = hear(&site.containers[0], site.overlay.ip(100), 80);
+    assert_eq!(replies, "green 10.0.1.11");
 }
 
 /// Returns a port whose backends are port 6443 of these hosts.
@@ -212,13 +218,14 @@ fn a_port_leads_to_this_node_and_to_others_without_opening_the_host() {
     }
     let port = to_hosts(&site, Protocol::Tcp, &[0, 1]);
     apply(&mut site, &[port]);
-    let (vip, hosts) = (site.overlay.ip(100), &site.lab.hosts);
-    let heard = said(DRAWS, || hear(&site.containers[0], vip, 80));
-    assert_eq!(heard, set(&["first 10.0.1.11", "second 192.168.77.1"]));
+    let vip = site.overlay.ip(100);
+    let hosts = &site.lab.hosts;
+    let replies = said(DRAWS, || hear(&site.containers[0], vip, 80));
+    assert_eq!(replies, set(&["first 10.0.1.11", "second 192.168.77.1"]));
     assert_unreachable(&site.containers[0], hosts[0].address, 6443);
     for host in [0, 2] {
-        let heard = said(DRAWS, || name(&hear(&hosts[host].space, vip, 80)));
-        assert_eq!(heard, set(&["first", "second"]));
+        let replies = said(DRAWS, || name(&hear(&hosts[host].space, vip, 80)));
+        assert_eq!(replies, set(&["first", "second"]));
         let outside = site.lab.outside();
         let relayed = said(DRAWS, || name(&hear(&outside, hosts[host].address, 8000)));
         assert_eq!(relayed, set(&["first", "second"]));
@@ -259,12 +266,13 @@ fn a_range_in_a_policy_allows_nodes_only_if_the_rule_says_so() {
             ..DesiredPolicy::default()
         }];
         site.lab.hosts[0].apply(want);
-        match blocks_match_nodes {
-            true => assert_eq!(
+        if blocks_match_nodes {
+            assert_eq!(
                 name(&hear(&site.containers[0], vip, 80)),
                 ["first", "second"][backend]
-            ),
-            false => assert_unreachable(&site.containers[0], vip, 80),
+            )
+        } else {
+            assert_unreachable(&site.containers[0], vip, 80)
         }
     }
 }

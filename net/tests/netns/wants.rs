@@ -52,7 +52,8 @@ impl Overlay {
 
     /// Returns the IPv6 address derived from [`ip`](Self::ip).
     pub(crate) fn ip6(&self, last: u8) -> Ipv6Addr {
-        let (number, last) = (u16::from(self.number), u16::from(last));
+        let number = u16::from(self.number);
+        let last = u16::from(last);
         Ipv6Addr::new(0xfd00, 0, 0, number, 0, 0, 0, last)
     }
 
@@ -62,17 +63,15 @@ impl Overlay {
 
     /// Returns a host's VTEP address.
     fn vtep(&self, host: usize) -> Ipv4Addr {
-        match self.encrypted {
-            true => inner(host),
-            false => outer(host),
+        if self.encrypted {
+            inner(host)
+        } else {
+            outer(host)
         }
     }
 
     fn underlay(&self) -> &'static str {
-        match self.encrypted {
-            true => DEVICE,
-            false => "eth0",
-        }
+        if self.encrypted { DEVICE } else { "eth0" }
     }
 
     fn gateway(&self, host: usize) -> Ipv4Addr {

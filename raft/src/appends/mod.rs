@@ -42,7 +42,7 @@ struct Appends<'a, S> {
     /// another response has been passed on.
     is_owed: bool,
     /// The commit index of the last request, if that request carried entries.
-    told_with_entries: Option<u64>,
+    commit_sent_with_entries: Option<u64>,
 }
 
 struct Answered {
@@ -67,7 +67,7 @@ pub(crate) fn send<'a>(
         count: 0,
         awaited: Vec::new(),
         is_owed: false,
-        told_with_entries: None,
+        commit_sent_with_entries: None,
     };
     stream::unfold(appends, Appends::next).boxed()
 }
@@ -96,8 +96,8 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
                     Some(request) => {
                         let request = self.linger(request).await;
                         self.has_entries = !request.entries.is_empty();
-                        let told = request.leader_commit.map_or(0, |id| id.index);
-                        self.told_with_entries = self.has_entries.then_some(told);
+                        let leader_commit = request.leader_commit.map_or(0, |id| id.index);
+                        self.commit_sent_with_entries = self.has_entries.then_some(leader_commit);
                         self.count += 1;
                         self.awaited.push((self.count, last(&request)));
                         let answered = ask(self.link, self.count, request);
@@ -116,13 +116,13 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
     /// the delayed request too.
     async fn linger(&mut self, request: Request) -> Request {
         let may_wait = request.entries.is_empty() && self.sent.is_empty();
-        let Some(told) = self.told_with_entries.filter(|_| may_wait) else {
+        let Some(leader_commit) = self.commit_sent_with_entries.filter(|_| may_wait) else {
             return request;
         };
         let following = tokio::select! {
             biased;
             following = next(self.requests.as_mut()) => following,
-            () = self.link.announced_beyond(told) => return request,
+            () = self.link.announced_beyond(leader_commit) => return request,
             () = tokio::time::sleep(LINGER) => return request,
         };
         following.unwrap_or_else(|| {
@@ -157,7 +157,8 @@ async fn next(requests: Option<&mut (impl Stream<Item = Request> + Unpin)>) -> O
 
 async fn ask(link: &Link, number: u64, request: Request) -> Answered {
     let had_entries = !request.entries.is_empty();
-    let (before, last) = (request.prev_log_id, last(&request));
+    let before = request.prev_log_id;
+    let last = last(&request);
     let (answer, is_whole) = match link.append(request).await {
         Ok(response) => {
             let is_cut =

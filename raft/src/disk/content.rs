@@ -103,8 +103,8 @@ impl Content {
     pub(super) fn cut(&self, fates: &mut impl Iterator<Item = Fate>) -> Self {
         let mut found = self.kept.clone();
         let mut end = None;
-        for (change, fate) in self.pending.iter().zip(fates) {
-            match (change, fate) {
+        for (change, outcome) in self.pending.iter().zip(fates) {
+            match (change, outcome) {
                 (_, Fate::Lost) | (Change::Length(_), Fate::Torn(_)) => {}
                 (change, Fate::Kept) => change.apply(Arc::make_mut(&mut found)),
                 (Change::Bytes { offset, bytes }, Fate::Torn(length)) => {

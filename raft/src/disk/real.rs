@@ -56,9 +56,10 @@ impl Disk for RealDisk {
         // Some file systems report no capacity.
         let disk = statvfs(dir).ok().filter(|disk| disk.f_blocks > 0)?;
         // Root can also use the reserved blocks.
-        let blocks = match geteuid().is_root() {
-            true => disk.f_bfree,
-            false => disk.f_bavail,
+        let blocks = if geteuid().is_root() {
+            disk.f_bfree
+        } else {
+            disk.f_bavail
         };
         Some(blocks.saturating_mul(disk.f_frsize))
     }

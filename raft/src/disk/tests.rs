@@ -17,8 +17,8 @@ fn found(disk: &SimDisk, path: &str) -> BTreeSet<Option<Vec<u8>>> {
     let volume = disk.volume();
     let count = volume.unsynced().len();
     let cuts = (0..(1u32 << count)).map(|kept| {
-        let fate = |at| [Fate::Lost, Fate::Kept][((kept >> at) & 1) as usize];
-        volume.cut(&(0..count).map(fate).collect::<Vec<_>>())
+        let outcome = |at| [Fate::Lost, Fate::Kept][((kept >> at) & 1) as usize];
+        volume.cut(&(0..count).map(outcome).collect::<Vec<_>>())
     });
     let files = cuts.map(|cut| cut.files().get(Path::new(path)).map(|it| it.to_vec()));
     files.collect()
@@ -89,7 +89,8 @@ fn of_unsynced_sectors_any_may_be_there() {
 #[test]
 fn a_name_lasts_once_its_directory_is_synced() {
     let disk = SimDisk::default();
-    let (old, new) = (disk.path("/dir/old"), disk.path("/dir/new"));
+    let old = disk.path("/dir/old");
+    let new = disk.path("/dir/new");
     old.parent().make_dirs().unwrap();
     write(&old, b"x");
     old.open(Open::Write).unwrap().sync_data().unwrap();

@@ -99,8 +99,8 @@ impl Volume {
     pub fn cut(&self, fates: &[Fate]) -> Self {
         let mut fates = fates.iter().copied();
         let mut names = self.kept_names.clone();
-        for (change, fate) in self.pending.iter().zip(&mut fates) {
-            if fate == Fate::Kept {
+        for (change, outcome) in self.pending.iter().zip(&mut fates) {
+            if outcome == Fate::Kept {
                 change.apply(&mut names);
             }
         }

@@ -217,7 +217,8 @@ impl Index {
                     let segment = self.segments.get(&place.segment).ok_or_else(|| {
                         io::Error::other(format!("segment {} is missing", place.segment))
                     })?;
-                    let (id, file) = (slot.id, segment.file.clone());
+                    let id = slot.id;
+                    let file = segment.file.clone();
                     (Found::There { id, place, file }, place.bytes as usize)
                 }
                 (None, None) => return Err(io::Error::other(format!("entry {index} is missing"))),

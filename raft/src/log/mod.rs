@@ -149,7 +149,8 @@ impl Log {
     /// Writes the pending commit index after `COMMITTED_DELAY`, unless it has been written with new
     /// entries by then.
     fn watch_late(&self) {
-        let (late, commands) = (self.late.clone(), self.commands.downgrade());
+        let late = self.late.clone();
+        let commands = self.commands.downgrade();
         TypeConfig::spawn(async move {
             tokio::time::sleep(COMMITTED_DELAY).await;
             let mut late = lock(&late);
@@ -289,7 +290,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
         &mut self,
         range: RangeInclusive<LogId>,
     ) -> Result<Vec<LogId>, io::Error> {
-        let (first, last) = (range.start().index, range.end().index);
+        let first = range.start().index;
+        let last = range.end().index;
         // The trait's documentation specifies each leader's first entry, but openraft's own code
         // and test suite use the last.
         Ok(self.lock().last_of_each_leader(first, last))

@@ -121,7 +121,9 @@ impl<'a> Reader<'a> {
     fn log_id(&mut self) -> Result<Option<LogId>, Malformed> {
         let what = "position";
         let present = self.byte(what)?;
-        let (term, leader, index) = (self.number(what)?, self.number(what)?, self.number(what)?);
+        let term = self.number(what)?;
+        let leader = self.number(what)?;
+        let index = self.number(what)?;
         // Reject the maximum index, because computing the next entry's index would overflow.
         if index == u64::MAX {
             return Err(Malformed(what));

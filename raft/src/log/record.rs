@@ -351,7 +351,8 @@ mod tests {
             seal: Seal::new(&[7; 32]),
             former: seal::Former::Nothing,
         };
-        let (mut bytes, sealing) = (Vec::new(), Some(&sealing));
+        let mut bytes = Vec::new();
+        let sealing = Some(&sealing);
         let seal = sealing.map(|sealing| &sealing.seal);
         encode(&record, 1, 32, (0, true), seal, &mut bytes);
         assert!(!bytes.windows(6).any(|part| part == b"hunter"));

@@ -29,7 +29,8 @@ impl LogSpace {
     /// Returns the index from which the entries up to `last` are within both limits.
     pub(crate) fn first_to_keep(&self, last: u64, max_entries: u64, max_bytes: u64) -> u64 {
         let index = self.index();
-        let (mut first, mut bytes) = (last + 1, 0);
+        let mut first = last + 1;
+        let mut bytes = 0;
         while last + 1 - first < max_entries
             && let Some(size) = first.checked_sub(1).and_then(|at| index.entry_bytes(at))
             && bytes + size <= max_bytes

@@ -135,7 +135,8 @@ impl Writer {
     fn execute(&mut self, commands: Vec<Command>) -> io::Result<()> {
         let mut records = Vec::new();
         let mut waiting = Vec::new();
-        let (mut purged, mut closes) = (false, false);
+        let mut purged = false;
+        let mut closes = false;
         for command in commands {
             match command {
                 Command::Append {
@@ -163,7 +164,7 @@ impl Writer {
         }
         let result = self.write(&records);
         for waiter in waiting {
-            waiter.tell(&result);
+            waiter.notify(&result);
         }
         result?;
         if closes && self.offset >= MIN_CLOSED_BYTES.max(self.segment_bytes / 16) {
@@ -244,7 +245,8 @@ impl Writer {
 
     fn encode(&self, record: &Record, is_last: bool, bytes: &mut Vec<u8>) -> Location {
         let offset = self.offset + bytes.len() as u64;
-        let (batch, seal) = ((self.batch, is_last), self.seal.as_ref());
+        let batch = (self.batch, is_last);
+        let seal = self.seal.as_ref();
         record::encode(record, self.number, offset, batch, seal, bytes)
     }
 
@@ -380,7 +382,7 @@ impl RecoveredEnd {
 }
 
 impl Waiting {
-    fn tell(self, result: &io::Result<()>) {
+    fn notify(self, result: &io::Result<()>) {
         let result = match result {
             Ok(()) => Ok(()),
             Err(error) => Err(io::Error::new(error.kind(), error.to_string())),

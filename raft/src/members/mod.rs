@@ -171,7 +171,8 @@ impl Members {
                 continue;
             }
             // openraft ignores this if the vote or the membership has changed meanwhile.
-            let (vote, membership) = (Some(seen.vote), *seen.membership_config.log_id());
+            let vote = Some(seen.vote);
+            let membership = *seen.membership_config.log_id();
             let trigger = self.consensus.trigger();
             if trigger
                 .refresh_server_state(vote, membership)
@@ -260,7 +261,8 @@ impl Members {
             let peer = status.peers.get(&id);
             peer.is_some_and(|peer| peer.matched >= goal)
         };
-        let (mut wait, mut extra) = (deadline, self.transfer_time());
+        let mut wait = deadline;
+        let mut extra = self.transfer_time();
         loop {
             let since = clock::now();
             if self.until(wait, has_caught_up).await?.is_some() {

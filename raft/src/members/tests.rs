@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use super::*;
 use crate::{CallKind, Config, Machine, Raft, Transport, TransportError};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_LIMIT: Duration = Duration::from_secs(60);
 const CALM: Timing = Timing {
     heartbeat: Duration::from_millis(50),
     lease: Duration::from_millis(300),
@@ -87,7 +87,7 @@ fn member(id: MemberId) -> Member {
 
 async fn until(raft: &Raft, condition: impl FnMut(&Status) -> bool) {
     let mut status = raft.watch();
-    let seen = tokio::time::timeout(PATIENCE, status.wait_for(condition)).await;
+    let seen = tokio::time::timeout(WAIT_LIMIT, status.wait_for(condition)).await;
     let seen = seen.map(|seen| seen.map(|_| ()));
     seen.unwrap_or_else(|_| panic!("timed out: {:#?}", raft.status()))
         .expect("stopped");
@@ -101,7 +101,7 @@ async fn a_change_that_a_crashed_leader_left_half_done_is_finished() {
     first.initialize(member(1)).await.unwrap();
     for id in 2..=4 {
         switch.start(dir.path(), id).await;
-        first.add_member(member(id), PATIENCE).await.unwrap();
+        first.add_member(member(id), WAIT_LIMIT).await.unwrap();
     }
     // Member 4 may still be in the joint configuration of its own addition, which would be mistaken
     // for the removal below.

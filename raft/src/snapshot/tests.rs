@@ -118,7 +118,8 @@ fn an_interrupted_write_leaves_nothing_behind() {
 
 #[test]
 fn received_snapshot_is_installed_or_cleaned_up() {
-    let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let here = tempfile::tempdir().unwrap();
+    let there = tempfile::tempdir().unwrap();
     let sender = open(there.path(), 0).unwrap();
     let sent = sender.save(&meta(20), b"twenty").unwrap();
     let store = open(here.path(), 0).unwrap();
@@ -175,7 +176,8 @@ fn a_state_of_many_pieces_is_streamed_and_checked_at_its_end() {
         .map(|at| (at / 251) as u8)
         .collect();
     let encode = |output: &mut dyn Write| state.chunks(999).try_for_each(|it| output.write_all(it));
-    let (sealed, plain) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let sealed = tempfile::tempdir().unwrap();
+    let plain = tempfile::tempdir().unwrap();
     open(sealed.path(), 0)
         .unwrap()
         .save_with(&meta(10), encode)

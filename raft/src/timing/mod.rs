@@ -181,9 +181,10 @@ impl PeerLatency {
         let latest = self.latest.unwrap_or_default();
         // Heartbeats do not wait for the leader's disk, and a leader whose disk hangs before it
         // fails must not delay the failover.
-        let flush = match self.is_leader {
-            true => own_flush,
-            false => own_flush.max(latest.flush),
+        let flush = if self.is_leader {
+            own_flush
+        } else {
+            own_flush.max(latest.flush)
         };
         let round_trip = self.round_trips.median().max(latest.round_trip);
         round_trip.saturating_add(flush)

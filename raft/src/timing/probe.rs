@@ -34,7 +34,8 @@ pub(crate) async fn probe_peers(
     network: Network,
     mut status: watch::Receiver<Status>,
 ) {
-    let (mut running, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut running = FuturesUnordered::new();
+    let mut busy = BTreeSet::new();
     let mut next_round = Instant::now() + INTERVAL;
     loop {
         let current = status.borrow_and_update().clone();

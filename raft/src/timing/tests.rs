@@ -81,7 +81,8 @@ fn one_slow_probe_counts_only_until_the_next() {
 
 #[test]
 fn flush_estimate_rises_during_a_slow_flush_and_forgets_a_single_one() {
-    let (flushes, start) = (FlushTimes::default(), std::time::Instant::now());
+    let flushes = FlushTimes::default();
+    let start = std::time::Instant::now();
     let at = |millis| start + ms(millis);
     flushes.begin(at(0));
     assert_eq!(flushes.estimate(at(400)), ms(200));

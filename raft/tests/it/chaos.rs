@@ -10,7 +10,7 @@ use raft::{MemberId, Raft};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::support::{CALM, Cluster, PATIENCE, View, encode};
+use crate::support::{CALM, Cluster, View, WAIT_LIMIT, encode};
 
 const KEYS: u64 = 4;
 const EVENTS: usize = 14;
@@ -102,7 +102,7 @@ async fn await_progress(witness: &Witness) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, progress)
+    tokio::time::timeout(WAIT_LIMIT, progress)
         .await
         .expect("no write succeeded");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::{CALM, Cluster, PATIENCE, encode, member, was_refused};
+use crate::support::{CALM, Cluster, WAIT_LIMIT, encode, member, was_refused};
 use bytes::Bytes;
 use raft::{
     InitializeError, MAX_PROPOSAL_BYTES, ProposeError, Raft, ReadError, Role, StartError, Status,
@@ -128,7 +128,7 @@ async fn an_isolated_leader_refuses_reads_and_writes_while_a_new_one_takes_them(
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, lost).await.unwrap();
+    tokio::time::timeout(WAIT_LIMIT, lost).await.unwrap();
     let write = raft.propose(encode(1, 666)).await.unwrap_err();
     assert!(was_refused(&write), "{write}");
     assert_eq!(
@@ -148,7 +148,7 @@ async fn an_isolated_leader_refuses_reads_and_writes_while_a_new_one_takes_them(
     cluster
         .until(old, |status| status.role == Role::Follower)
         .await;
-    raft.wait_applied(applied.index, PATIENCE).await.unwrap();
+    raft.wait_applied(applied.index, WAIT_LIMIT).await.unwrap();
     assert_eq!(cluster.settled().await[&1], 2);
 }
 
@@ -221,7 +221,8 @@ async fn concurrent_proposals_share_flushes() {
         proposer.await.unwrap();
     }
     let after = raft.log_stats();
-    let (proposals, flushes) = (64 * 30, after.flushes - before.flushes);
+    let proposals = 64 * 30;
+    let flushes = after.flushes - before.flushes;
     println!("{proposals} proposals took {flushes} flushes");
     assert!(flushes * 2 < proposals, "{flushes} flushes");
     assert!(after.records - before.records >= proposals);
@@ -302,7 +303,8 @@ async fn unknown_entry_stops_the_member_with_the_reason() {
 /// Proposes `data`, which stops a single member, and returns the failure that it reports.
 async fn stops_at(data: &'static [u8]) -> String {
     let cluster = Cluster::new(CALM);
-    let (config, transport) = (cluster.config(1), cluster.net.transport(1));
+    let config = cluster.config(1);
+    let transport = cluster.net.transport(1);
     let raft = Raft::start(config, Fragile, transport).await.unwrap();
     raft.initialize(member(1)).await.unwrap();
     raft.propose(Bytes::from_static(b"12")).await.unwrap();
@@ -310,7 +312,7 @@ async fn stops_at(data: &'static [u8]) -> String {
     assert_eq!(error, ProposeError::Unknown);
     let mut status = raft.watch();
     let failed = status.wait_for(|status| status.failed.is_some());
-    let failed = tokio::time::timeout(PATIENCE, failed).await.unwrap();
+    let failed = tokio::time::timeout(WAIT_LIMIT, failed).await.unwrap();
     let why = failed.unwrap().failed.clone().unwrap();
     let error = raft.propose(Bytes::from_static(b"14")).await.unwrap_err();
     assert_eq!(error, ProposeError::Stopped);

@@ -29,7 +29,9 @@ async fn acknowledged_writes_survive_that_all_members_are_dropped_and_started_ag
         let raft = cluster.nodes[&leader].raft.clone();
         let writers: Vec<_> = (0..KEYS)
             .map(|key| {
-                let (raft, stop, written) = (raft.clone(), stop.clone(), written.clone());
+                let raft = raft.clone();
+                let stop = stop.clone();
+                let written = written.clone();
                 tokio::spawn(async move {
                     let mut last = None;
                     for value in round * 1_000_000.. {
@@ -76,7 +78,8 @@ async fn acknowledged_writes_survive_that_all_members_are_dropped_and_started_ag
 fn acknowledged_writes_survive_kill_9_of_all_members() {
     let dir = tempfile::tempdir().unwrap();
     let mut acknowledged: BTreeMap<u64, u64> = BTreeMap::new();
-    let (mut checked, mut writes) = (0, 0);
+    let mut checked = 0;
+    let mut writes = 0;
     let rounds = 5;
     for round in 1..=rounds {
         let mut child = Command::new(std::env::current_exe().unwrap())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft::{MembershipError, Role};
 
-use crate::support::{CALM, Cluster, PATIENCE, encode, member, pointed_at};
+use crate::support::{CALM, Cluster, WAIT_LIMIT, encode, member, pointed_at};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_joins_as_a_learner_and_votes_when_promoted() {
@@ -25,7 +25,7 @@ async fn member_joins_as_a_learner_and_votes_when_promoted() {
     cluster
         .until(2, |status| status.role == Role::Learner)
         .await;
-    leader.promote(2, PATIENCE).await.unwrap();
+    leader.promote(2, WAIT_LIMIT).await.unwrap();
     assert_eq!(leader.status().members, vec![member(1), member(2)]);
     cluster
         .until(2, |status| status.role == Role::Follower)
@@ -53,7 +53,10 @@ async fn an_id_is_not_given_to_another_member() {
     let raft = &cluster.nodes[&leader].raft;
     let mut other = member(2);
     other.label = "another member".into();
-    let error = raft.add_member(other.clone(), PATIENCE).await.unwrap_err();
+    let error = raft
+        .add_member(other.clone(), WAIT_LIMIT)
+        .await
+        .unwrap_err();
     assert_eq!(error, MembershipError::IdInUse(2));
     let error = raft.update_member_addr(other).await.unwrap_err();
     assert_eq!(error, MembershipError::IdInUse(2));
@@ -137,7 +140,7 @@ async fn followers_refuse_changes_and_point_at_the_leader() {
         .await;
     let raft = &cluster.nodes[&follower].raft;
     let errors = [
-        raft.add_member(member(4), PATIENCE).await.unwrap_err(),
+        raft.add_member(member(4), WAIT_LIMIT).await.unwrap_err(),
         raft.remove_member(leader).await.unwrap_err(),
         raft.transfer_leader(None).await.unwrap_err(),
     ];
@@ -153,7 +156,7 @@ async fn concurrent_changes_are_serialized() {
         cluster.start(id).await;
     }
     let joins = (2..=5).map(|id| {
-        cluster.change(move |raft| async move { raft.add_member(member(id), PATIENCE).await })
+        cluster.change(move |raft| async move { raft.add_member(member(id), WAIT_LIMIT).await })
     });
     let leaders = futures::future::join_all(joins).await;
     let status = cluster.nodes[&leaders[0]].raft.status();

@@ -3,7 +3,7 @@
 
 use raft::{ERA, Machine as _, create_from_snapshot, salvage};
 
-use crate::support::{CALM, Cluster, PATIENCE, Store, encode, member};
+use crate::support::{CALM, Cluster, Store, WAIT_LIMIT, encode, member};
 
 /// The ID of the recovered member.
 const ANEW: u64 = 100;
@@ -21,7 +21,8 @@ async fn one_member_recovers_all_acknowledged_writes() {
     for id in 1..=3 {
         cluster.kill(id);
     }
-    let (old, new) = (cluster.config(3), cluster.config(ANEW));
+    let old = cluster.config(3);
+    let new = cluster.config(ANEW);
     let rescued = tokio::task::spawn_blocking(move || {
         let mut machine = Store::default();
         let found = salvage(&old.dir, 3, old.sealing.as_ref(), &mut machine).unwrap();
@@ -55,10 +56,13 @@ async fn one_member_recovers_all_acknowledged_writes() {
 
     // The new group can grow, and a new member receives the whole state.
     cluster.start(ANEW + 1).await;
-    let joined = alone.add_member(member(ANEW + 1), PATIENCE);
+    let joined = alone.add_member(member(ANEW + 1), WAIT_LIMIT);
     joined.await.unwrap();
     let written = alone.propose(encode(8, 80)).await.unwrap();
     let joined = &cluster.nodes[&(ANEW + 1)].raft;
-    joined.wait_applied(written.index, PATIENCE).await.unwrap();
+    joined
+        .wait_applied(written.index, WAIT_LIMIT)
+        .await
+        .unwrap();
     assert_eq!(cluster.values(ANEW + 1), cluster.values(ANEW));
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::{CALM, Cluster, PATIENCE};
+use crate::support::{CALM, Cluster, WAIT_LIMIT};
 
 fn small(mut cluster: Cluster) -> Cluster {
     cluster.snapshot_every = 50;
@@ -65,7 +65,7 @@ async fn a_member_starts_from_its_snapshot_and_the_log_behind_it() {
         cluster.kill(1);
         cluster.start(1).await;
         let raft = &cluster.nodes[&1].raft;
-        raft.wait_recovered(PATIENCE).await.unwrap();
+        raft.wait_recovered(WAIT_LIMIT).await.unwrap();
         assert_eq!(cluster.values(1).len() as u64, 130 * round);
         assert_eq!(cluster.nodes[&1].view.lock().unwrap().restores, 1);
     }

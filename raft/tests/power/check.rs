@@ -52,7 +52,7 @@ async fn start(story: &Story, disk: &SimDisk, moment: u64, cause: &dyn Debug) ->
         let mut member = opened.map_err(|error| format!("it does not start: {error}"))?;
         let found = member.look().await.map_err(|error| error.to_string())?;
         member.stop().await;
-        story.judge(&found, moment).map(|()| found)
+        story.verify(&found, moment).map(|()| found)
     };
     let found = found.await;
     found.unwrap_or_else(|why| panic!("after {moment} operations, {cause:?}: {why}"))
@@ -61,7 +61,8 @@ async fn start(story: &Story, disk: &SimDisk, moment: u64, cause: &dyn Debug) ->
 /// Cuts the power after each disk operation of a history, with various outcomes.
 pub(super) async fn cut_power_everywhere(story: Story, mut random: StdRng) -> Tally {
     assert_eq!(story.failure, None);
-    let (mut tally, mut seen) = (Tally::default(), HashSet::new());
+    let mut tally = Tally::default();
+    let mut seen = HashSet::new();
     for (moment, volume) in (1..).zip(&story.moments) {
         for fates in fates(volume, &mut random) {
             let left = volume.cut(&fates);
@@ -69,8 +70,8 @@ pub(super) async fn cut_power_everywhere(story: Story, mut random: StdRng) -> Ta
                 continue;
             }
             tally.count("power cut");
-            for (change, fate) in volume.unsynced().into_iter().zip(&fates) {
-                match (fate, change) {
+            for (change, outcome) in volume.unsynced().into_iter().zip(&fates) {
+                match (outcome, change) {
                     (Fate::Kept, _) => {}
                     (Fate::Torn(_), _) => tally.count("torn sector"),
                     (Fate::Lost, Unsynced::Sector { .. }) => tally.count("lost sector"),

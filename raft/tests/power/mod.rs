@@ -135,7 +135,8 @@ fn a_power_cut_at_any_moment_takes_nothing_that_was_promised() {
 #[test]
 fn after_an_error_of_the_disk_nothing_is_promised_that_is_not_there() {
     let tally = in_every_life(|draft| async move {
-        let (sealing, random) = (draft.sealing(), draft.random());
+        let sealing = draft.sealing();
+        let random = draft.random();
         check::fail_somewhere(draft.steps, sealing, random).await
     });
     tally.expect(&["Write", "ShortWrite", "Full", "Sync"]);

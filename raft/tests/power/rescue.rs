@@ -83,8 +83,8 @@ fn rescue(draft: Draft) {
     let checked = steps::run(0, async move {
         let truth = story.log.last();
         for volume in &moments {
-            for fate in [Fate::Lost, Fate::Kept] {
-                let left = volume.cut(&vec![fate; volume.unsynced().len()]);
+            for outcome in [Fate::Lost, Fate::Kept] {
+                let left = volume.cut(&vec![outcome; volume.unsynced().len()]);
                 let disk = SimDisk::holding(left);
                 let mut old = Member::open(&dir(&disk), ID, sealing.as_ref())
                     .await

@@ -124,7 +124,7 @@ impl Story {
 
     /// Checks that `found` is a valid state after `moment` disk operations: it has everything
     /// acknowledged, and nothing that was never requested.
-    pub(super) fn judge(&self, found: &Found, moment: u64) -> Result<(), String> {
+    pub(super) fn verify(&self, found: &Found, moment: u64) -> Result<(), String> {
         if !self.log.possible(moment).any(|log| *log == found.log) {
             let wanted: Vec<_> = self.log.possible(moment).collect();
             return Err(format!("the log is {:#?}, not of {wanted:#?}", found.log));

@@ -20,7 +20,7 @@ use crate::{MemberId, ProposeError};
 pub(super) const REGISTERS: u64 = 3;
 
 /// A client's request timeout.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WAIT_LIMIT: Duration = Duration::from_secs(1);
 
 /// The history of client operations on each register.
 pub(super) type Notes = Arc<Mutex<BTreeMap<u64, Vec<Operation>>>>;
@@ -38,7 +38,7 @@ pub(super) struct Client {
 }
 
 /// The outcome of a request. A refused request has no effect, so it is left out of the history.
-enum Heard {
+enum ClientResult {
     Done(Act),
     Nothing(Act),
     Refused,
@@ -70,9 +70,9 @@ impl Client {
                 _ => self.change(register, None, up).await,
             };
             let (act, ended) = match heard {
-                Heard::Done(act) => (act, Some(steps::moment())),
-                Heard::Nothing(act) => (act, None),
-                Heard::Refused => continue,
+                ClientResult::Done(act) => (act, Some(steps::moment())),
+                ClientResult::Nothing(act) => (act, None),
+                ClientResult::Refused => continue,
             };
             let operation = Operation {
                 client: self.number,
@@ -102,17 +102,18 @@ impl Client {
     }
 
     /// Writes a unique value to a register.
-    async fn change(&mut self, register: u64, from: Option<u64>, up: Up) -> Heard {
+    async fn change(&mut self, register: u64, from: Option<u64>, up: Up) -> ClientResult {
         self.made += 1;
         let to = self.number * 1_000_000 + self.made;
         let data = Change { register, from, to }.encode();
-        let (raft, proposal) = (up.raft, data.clone());
+        let raft = up.raft;
+        let proposal = data.clone();
         let proposed = steps::within(up.process, async move { raft.propose(proposal).await });
         let act = |done| match from {
             Some(from) => Act::Replace { from, to, done },
             None => Act::Write(to),
         };
-        match timeout(PATIENCE, proposed).await {
+        match timeout(WAIT_LIMIT, proposed).await {
             Ok(Some(Ok(applied))) => {
                 self.cluster.witness.saw(&Event::Acknowledged {
                     index: applied.index,
@@ -122,23 +123,23 @@ impl Client {
                 if is_done {
                     self.seen.insert(register, to);
                 }
-                Heard::Done(act(is_done))
+                ClientResult::Done(act(is_done))
             }
             Ok(Some(Err(ProposeError::Unknown)) | None) | Err(_) => {
                 self.leader = None;
-                Heard::Nothing(act(false))
+                ClientResult::Nothing(act(false))
             }
             Ok(Some(Err(error))) => {
                 self.leader = match error {
                     ProposeError::NotLeader { leader } => leader.map(|leader| leader.id),
                     _ => None,
                 };
-                Heard::Refused
+                ClientResult::Refused
             }
         }
     }
 
-    async fn read(&mut self, register: u64, up: Up) -> Heard {
+    async fn read(&mut self, register: u64, up: Up) -> ClientResult {
         let way = if self.cluster.clocks_go_on {
             draw(|random| random.random_range(0..3))
         } else {
@@ -153,13 +154,13 @@ impl Client {
             };
             barrier.map(|_| up.view.lock().unwrap().get(&register).copied())
         });
-        if let Ok(Some(Ok(value))) = timeout(PATIENCE, read).await {
+        if let Ok(Some(Ok(value))) = timeout(WAIT_LIMIT, read).await {
             if let Some(value) = value {
                 self.seen.insert(register, value);
             }
-            return Heard::Done(Act::Read(value));
+            return ClientResult::Done(Act::Read(value));
         }
         self.leader = None;
-        Heard::Refused
+        ClientResult::Refused
     }
 }

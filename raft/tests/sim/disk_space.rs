@@ -83,7 +83,7 @@ fn log_is_bounded_by_bytes_on_every_member_also_while_one_is_away() {
             assert!(written > 16 * SEGMENT, "member {id} wrote {written}");
             assert!(kept < 5 * SEGMENT, "member {id} keeps {kept}");
         }
-        cluster.network.mend();
+        cluster.network.heal();
         let written = write(&find(&cluster, 1)?).await?;
         let away = find(&cluster, 3)?;
         let reached = away.raft.wait_applied(written, SETTLE).await;
@@ -148,7 +148,8 @@ fn low_space_empties_the_log_including_the_active_segment() {
 #[test]
 fn snapshot_that_does_not_fit_waits_until_the_state_has_shrunk() {
     play(1, by_bytes_only, |cluster| async move {
-        let (leader, disk) = (find(&cluster, 1)?, cluster.machine(1).unwrap().disk);
+        let leader = find(&cluster, 1)?;
+        let disk = cluster.machine(1).unwrap().disk;
         disk.set_free_bytes(Some(1_000));
         fill(&cluster, 0..500, 1).await?;
         assert_eq!(leader.raft.status().snapshot, None);
@@ -163,7 +164,8 @@ fn snapshot_that_does_not_fit_waits_until_the_state_has_shrunk() {
 fn failed_snapshot_is_retried_and_stops_nothing() {
     play(1, never, |cluster| async move {
         fill(&cluster, 0..5, 1).await?;
-        let (leader, disk) = (find(&cluster, 1)?, cluster.machine(1).unwrap().disk);
+        let leader = find(&cluster, 1)?;
+        let disk = cluster.machine(1).unwrap().disk;
         disk.fail(disk.operations(), Fault::ShortWrite);
         leader.raft.trigger_snapshot().await.unwrap();
         sleep(SETTLE).await;
@@ -180,7 +182,8 @@ fn new_member_gets_time_for_the_snapshot_beyond_its_deadline() {
         fill(&cluster, 0..3_000, 1).await?;
         let leader = find(&cluster, 1)?;
         cluster.add(2).await;
-        let (raft, learner) = (leader.raft.clone(), find(&cluster, 2)?);
+        let raft = leader.raft.clone();
+        let learner = find(&cluster, 2)?;
         // The snapshot cannot be stored for longer than the deadline, while heartbeats go on.
         steps::hold(learner.process, Some(steps::FILES), true);
         let add = async move { raft.add_learner(member(2)).await };

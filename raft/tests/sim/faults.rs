@@ -136,7 +136,7 @@ fn cut(cluster: Arc<Cluster>, ways: Vec<(MemberId, MemberId)>, fault: Fault) {
     cluster.network.cut(ways);
     steps::spawn_in(WORLD, CONSENSUS, async move {
         pause(50..=1_200).await;
-        cluster.network.mend();
+        cluster.network.heal();
     });
 }
 
@@ -195,7 +195,8 @@ fn fail_disk(cluster: &Cluster, id: MemberId) {
 
 /// Pauses a process for a while. If its clock stops too, it cannot detect the pause.
 fn stand_still(cluster: &Cluster, up: &Up) {
-    let (process, clock_goes_on) = (up.process, cluster.clocks_go_on);
+    let process = up.process;
+    let clock_goes_on = cluster.clocks_go_on;
     if !steps::hold(process, None, true) {
         return;
     }

@@ -66,9 +66,10 @@ async fn keeps_its_leader(cluster: &Cluster) -> Result<(), String> {
     write(&leader).await?;
     let up = cluster.network.up();
     let terms: Vec<_> = up.iter().map(|(_, up)| up.raft.status().term).collect();
-    match terms == [1, 1, 1] {
-        true => Ok(()),
-        false => Err(format!("there were elections: terms {terms:?}")),
+    if terms == [1, 1, 1] {
+        Ok(())
+    } else {
+        Err(format!("there were elections: terms {terms:?}"))
     }
 }
 
@@ -99,9 +100,10 @@ fn distant_and_slow_members_form_a_group_keep_their_leader_and_fail_over() {
             cluster.network.cut([(1, 2), (2, 1), (1, 3), (3, 1)]);
             let took = time_to_write(&cluster, &[2, 3]).await?;
             println!("round trip {round_trip} ms, flush {flush} ms: failover in {took:?}");
-            match took <= Duration::from_millis(longest) {
-                true => Ok(()),
-                false => Err(format!("the failover took {took:?}")),
+            if took <= Duration::from_millis(longest) {
+                Ok(())
+            } else {
+                Err(format!("the failover took {took:?}"))
             }
         });
     }

@@ -45,7 +45,8 @@ fn a_seed_is_always_the_same_history() {
             let lines = lines.lock().unwrap().clone();
             (lines, report)
         };
-        let ((one, first), (other, second)) = (told(), told());
+        let (one, first) = told();
+        let (other, second) = told();
         for (number, (one, other)) in one.iter().zip(&other).enumerate() {
             assert_eq!(one, other, "seed {seed}, line {number}");
         }

@@ -131,7 +131,7 @@ impl Network {
         self.state().cut.extend(ways);
     }
 
-    pub(super) fn mend(&self) {
+    pub(super) fn heal(&self) {
         self.state().cut.clear();
     }
 
@@ -176,7 +176,8 @@ impl Network {
                 state.sent += 1;
                 state.sent
             };
-            let (network, arrive) = (self.clone(), arrive.clone());
+            let network = self.clone();
+            let arrive = arrive.clone();
             steps::spawn_in(WORLD, CONSENSUS, async move {
                 sleep(latency + Duration::from_millis(delay_ms)).await;
                 if network.lets_in(from, to, number) {
@@ -228,10 +229,11 @@ impl Network {
             });
             return;
         };
-        let request = match self.is_outdated_probe(to, &request) {
+        let request = if self.is_outdated_probe(to, &request) {
             // An unknown variant is as malformed as an empty frame.
-            true => Bytes::new(),
-            false => request,
+            Bytes::new()
+        } else {
+            request
         };
         let network = self.clone();
         steps::spawn_in(up.process, CONSENSUS, async move {
@@ -298,8 +300,10 @@ impl Transport for Wire {
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Outcome> {
-        let (network, to) = (self.network.clone(), to.id);
-        let (from, life) = (self.from, self.life);
+        let network = self.network.clone();
+        let to = to.id;
+        let from = self.from;
+        let life = self.life;
         async move {
             if network.is_outdated_probe(from, &request) {
                 return Err(TransportError::Unreachable("it sends no probes".into()));

@@ -40,8 +40,10 @@ pub(super) fn play(usual: u64) {
     let count = said("SWARMR_TEST_CLUSTERS").unwrap_or(usual);
     let which: u64 = said("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
     // Consecutive base seeds yield disjoint sets of histories.
-    let (first, next) = (which.wrapping_shl(24), AtomicU64::new(0));
-    let (total, begin) = (Mutex::<Total>::default(), Instant::now());
+    let first = which.wrapping_shl(24);
+    let next = AtomicU64::new(0);
+    let total = Mutex::<Total>::default();
+    let begin = Instant::now();
     let work = || {
         loop {
             let number = next.fetch_add(1, Relaxed);

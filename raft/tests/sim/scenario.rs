@@ -60,14 +60,15 @@ async fn unfold(lines: Option<Lines>) -> Result<Report, String> {
             .set_round_trip(Duration::from_millis(round_trip));
         steps::set_flush_time(Duration::from_millis(flush));
     }
-    let (notes, until) = (Notes::default(), Instant::now() + TORMENT);
+    let notes = Notes::default();
+    let until = Instant::now() + TORMENT;
     let clients = (1..=CLIENTS).map(|number| {
         let client = Client::new(number, cluster.clone(), notes.clone());
         steps::within(WORLD, client.work(until))
     });
     let clients: Vec<_> = clients.collect();
     faults::torment(&cluster, until).await;
-    cluster.network.mend();
+    cluster.network.heal();
     cluster.network.set_weather(Weather::FAIR);
     heal(&cluster).await?;
     for client in clients {

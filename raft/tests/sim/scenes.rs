@@ -66,7 +66,8 @@ fn a_leader_whose_clock_stood_still_confirms_no_read() {
 #[test]
 fn a_follower_reads_nothing_before_its_machine_is_there() {
     play(|cluster| async move {
-        let (leader, follower) = (find(&cluster, 1)?, find(&cluster, 2)?);
+        let leader = find(&cluster, 1)?;
+        let follower = find(&cluster, 2)?;
         let machine = Some("raft-machine");
         steps::hold(follower.process, machine, true);
         let written = write(&leader).await?;
@@ -141,11 +142,12 @@ fn member_with_a_rolled_back_disk_elects_no_leader_missing_its_entries() {
         while !would_vote(&again, Some(log_id(99, 3, 999))).await? {
             pause(1..=10).await;
         }
-        match would_vote(&again, left).await? {
-            false => Ok(()),
-            true => Err(format!(
+        if would_vote(&again, left).await? {
+            Err(format!(
                 "it would vote for a candidate that has only {left:?}"
-            )),
+            ))
+        } else {
+            Ok(())
         }
     });
 }
@@ -153,7 +155,8 @@ fn member_with_a_rolled_back_disk_elects_no_leader_missing_its_entries() {
 #[test]
 fn a_member_whose_snapshot_was_lost_on_the_way_has_soon_another() {
     play(|cluster| async move {
-        let (leader, follower) = (find(&cluster, 1)?, find(&cluster, 2)?);
+        let leader = find(&cluster, 1)?;
+        let follower = find(&cluster, 2)?;
         cluster.network.cut([(1, 2)]);
         let mut written = write(&leader).await?;
         while leader.raft.status().purged <= follower.raft.status().last_log {
@@ -161,7 +164,7 @@ fn a_member_whose_snapshot_was_lost_on_the_way_has_soon_another() {
         }
         // Let the snapshot be sent and lost.
         pause(400..=500).await;
-        cluster.network.mend();
+        cluster.network.heal();
         let reached = follower.raft.wait_applied(written, Duration::from_secs(10));
         reached.await.map_err(|error| error.to_string())
     });
@@ -170,21 +173,22 @@ fn a_member_whose_snapshot_was_lost_on_the_way_has_soon_another() {
 #[test]
 fn a_leader_that_finished_its_own_removal_changes_nothing_more() {
     play(|cluster| async move {
-        let (former, leader) = (find(&cluster, 1)?, find(&cluster, 3)?);
+        let previous = find(&cluster, 1)?;
+        let leader = find(&cluster, 3)?;
         cluster.network.cut([(1, 2), (1, 3)]);
-        let consensus = former.raft.consensus().clone();
+        let consensus = previous.raft.consensus().clone();
         let removal = async move {
             let change = ChangeMembers::RemoveVoters(BTreeSet::from([3]));
             let change = consensus.change_membership(change, false);
             timeout(Duration::from_millis(50), change).await.is_err()
         };
-        if steps::within(former.process, removal).await != Some(true) {
+        if steps::within(previous.process, removal).await != Some(true) {
             return Err("the removal was not left half done".into());
         }
-        cluster.network.mend();
-        let raft = former.raft.clone();
+        cluster.network.heal();
+        let raft = previous.raft.clone();
         let moved = async move { raft.transfer_leader(Some(3)).await };
-        let moved = steps::within(former.process, moved).await;
+        let moved = steps::within(previous.process, moved).await;
         if !matches!(moved, Some(Ok(()))) {
             return Err(format!("member 3 does not lead: {moved:?}"));
         }
@@ -200,9 +204,10 @@ fn a_leader_that_finished_its_own_removal_changes_nothing_more() {
         // The other members no longer contact it, so it must step down by itself.
         cluster.network.cut([(1, 3), (2, 3)]);
         tokio::time::sleep(TIMING.election_max * 2).await;
-        match leader.raft.status().is_leader() {
-            false => Ok(()),
-            true => Err("the removed member is still a leader".into()),
+        if leader.raft.status().is_leader() {
+            Err("the removed member is still a leader".into())
+        } else {
+            Ok(())
         }
     });
 }
@@ -289,7 +294,8 @@ async fn would_vote(up: &Up, last: Option<LogId>) -> Result<bool, String> {
         from: 3,
         ask: RequestBody::PreVote(VoteRequest::new(vote, last)),
     });
-    let (request, raft) = (request.map_err(|error| error.to_string())?, up.raft.clone());
+    let request = request.map_err(|error| error.to_string())?;
+    let raft = up.raft.clone();
     let answer = steps::within(up.process, async move { raft.serve(request).await });
     let answer = answer.await.ok_or("member 2 has ended")?;
     let answer = codec::decode::<Response>(&answer).map_err(|error| error.to_string())?;

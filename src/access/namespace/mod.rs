@@ -23,12 +23,7 @@ use crate::{Denied, Policy};
 /// result must not depend on objects that the caller cannot see.
 pub fn dry_run(roles: &NamespaceRoles, op: &Op, state: &State) -> Result<(), Denied> {
     for service in state.affected_services(op) {
-        require(
-            roles,
-            ClientRole::Viewer,
-            state,
-            ("service", service.name()),
-        )?;
+        require(roles, ClientRole::Viewer, state, "service", service.name())?;
     }
     let spec = match op {
         Op::CreateService { spec, .. } => &**spec,
@@ -38,7 +33,7 @@ pub fn dry_run(roles: &NamespaceRoles, op: &Op, state: &State) -> Result<(), Den
         },
         _ => return Ok(()),
     };
-    let namespace = require(roles, ClientRole::Viewer, state, ("service", &spec.name))?;
+    let namespace = require(roles, ClientRole::Viewer, state, "service", &spec.name)?;
     References::new(state, namespace).service(spec)
 }
 
@@ -48,7 +43,8 @@ fn require<'a>(
     roles: &NamespaceRoles,
     needs: ClientRole,
     state: &'a State,
-    (kind, name): (&str, &'a str),
+    kind: &str,
+    name: &'a str,
 ) -> Result<&'a str, Denied> {
     let namespace = state.namespace_of(name);
     let why = match roles.role_in(namespace) {
@@ -73,21 +69,22 @@ impl Policy<'_> {
         let Some(roles) = self.namespaces else {
             return Ok(None);
         };
-        let namespace = require(roles, ClientRole::Operator, self.state, (kind, name))?;
+        let namespace = require(roles, ClientRole::Operator, self.state, kind, name)?;
         Ok(Some(References::new(self.state, namespace)))
     }
 
     /// Denies a request that affects an object which the caller cannot see, without naming it.
     pub(crate) fn visible(&self, kind: &str, name: &str) -> Result<(), Denied> {
         let namespace = self.state.namespace_of(name);
-        match self
+        if self
             .namespaces
             .is_some_and(|it| it.role_in(namespace).is_none())
         {
-            true => Err(Denied::unless_admin(format!(
+            Err(Denied::unless_admin(format!(
                 "it affects a {kind} of another namespace"
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
 

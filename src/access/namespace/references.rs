@@ -90,12 +90,13 @@ impl<'a> References<'a> {
     }
 
     fn verdict(self, is_inside: bool, kind: &str, name: &str) -> Verdict {
-        match is_inside {
-            true => Ok(()),
-            false => Err(format!(
+        if is_inside {
+            Ok(())
+        } else {
+            Err(format!(
                 "{kind} {name} is not in namespace {}",
                 self.namespace
-            )),
+            ))
         }
     }
 
@@ -134,13 +135,14 @@ impl<'a> References<'a> {
             || (self.namespace == DEFAULT
                 && !may_be_anonymous
                 && expands_without_underscore(source, spec));
-        match is_decided {
-            true => self.verdict(self.contains(&prefix), "volume", source),
-            false => Err(format!(
+        if is_decided {
+            self.verdict(self.contains(&prefix), "volume", source)
+        } else {
+            Err(format!(
                 "volume {source} could expand to a name outside namespace {}; start it with fixed \
                  text that has an underscore",
                 self.namespace
-            )),
+            ))
         }
     }
 
@@ -202,9 +204,10 @@ pub(super) fn is_pod_network(state: &State, name: &str) -> bool {
 }
 
 fn raw_sockets(added: &[String]) -> Verdict {
-    match added.iter().any(|it| capability_name(it) == "NET_RAW") {
-        true => Err("capability NET_RAW lets a task forge its source address".to_owned()),
-        false => Ok(()),
+    if added.iter().any(|it| capability_name(it) == "NET_RAW") {
+        Err("capability NET_RAW lets a task forge its source address".to_owned())
+    } else {
+        Ok(())
     }
 }
 

@@ -75,12 +75,19 @@ impl Rank {
         // If the peer's certificate is newer than the local role information, the local node is out
         // of date. It must accept the peer as a manager, because that peer may be its only source
         // of updates.
-        let is_newer = |told: KnownRole| certified.as_of.is_some_and(|as_of| as_of > told.as_of);
+        let is_newer = |known_role: KnownRole| {
+            certified
+                .as_of
+                .is_some_and(|as_of| as_of > known_role.as_of)
+        };
         match known.told {
-            Some(told) if !told.is_manager && !is_newer(told) => match known.votes {
-                true => Self::Voter,
-                false => Self::Member,
-            },
+            Some(known_role) if !known_role.is_manager && !is_newer(known_role) => {
+                if known.votes {
+                    Self::Voter
+                } else {
+                    Self::Member
+                }
+            }
             _ => Self::Manager,
         }
     }
@@ -101,11 +108,11 @@ impl fmt::Display for Rank {
 mod tests {
     use super::*;
 
-    const HEARD_AT: u64 = 10;
+    const KNOWN_AS_OF: u64 = 10;
 
     fn told(is_manager: bool) -> Option<KnownRole> {
         Some(KnownRole {
-            as_of: HEARD_AT,
+            as_of: KNOWN_AS_OF,
             is_manager,
         })
     }
@@ -121,7 +128,12 @@ mod tests {
             };
             Rank::of(Certified { role, as_of }, known)
         };
-        for as_of in [None, Some(HEARD_AT - 1), Some(HEARD_AT), Some(HEARD_AT + 1)] {
+        for as_of in [
+            None,
+            Some(KNOWN_AS_OF - 1),
+            Some(KNOWN_AS_OF),
+            Some(KNOWN_AS_OF + 1),
+        ] {
             assert_eq!(rank(as_of, told(true)), Rank::Manager, "{as_of:?}");
             assert_eq!(rank(as_of, None), Rank::Manager, "{as_of:?}");
         }
@@ -130,10 +142,10 @@ mod tests {
             Rank::Member,
             "it has not been admitted yet"
         );
-        for old in [HEARD_AT - 1, HEARD_AT] {
+        for old in [KNOWN_AS_OF - 1, KNOWN_AS_OF] {
             assert_eq!(rank(Some(old), told(false)), Rank::Member, "demoted since");
         }
-        let again = rank(Some(HEARD_AT + 1), told(false));
+        let again = rank(Some(KNOWN_AS_OF + 1), told(false));
         assert_eq!(
             again,
             Rank::Manager,
@@ -144,7 +156,7 @@ mod tests {
     #[test]
     fn no_word_makes_more_of_a_node_than_its_certificate_and_none_keeps_a_removed_one() {
         for told in [None, told(true), told(false)] {
-            for as_of in [None, Some(HEARD_AT - 1), Some(HEARD_AT + 1)] {
+            for as_of in [None, Some(KNOWN_AS_OF - 1), Some(KNOWN_AS_OF + 1)] {
                 for (role, is_removed, votes) in [
                     (Role::Worker, false, false),
                     (Role::Worker, false, true),
@@ -157,9 +169,10 @@ mod tests {
                         is_removed,
                         votes,
                     };
-                    let wanted = match is_removed && !votes {
-                        true => Rank::Stranger,
-                        false => Rank::Member,
+                    let wanted = if is_removed && !votes {
+                        Rank::Stranger
+                    } else {
+                        Rank::Member
                     };
                     let rank = Rank::of(Certified { role, as_of }, known);
                     assert_eq!(rank, wanted, "{role:?} {as_of:?} {known:?}");

@@ -165,9 +165,10 @@ impl Request {
     /// Checks whether a node of this rank may make the request.
     pub fn permit(self, node: NodeId, rank: Rank) -> Result<(), NotPermitted> {
         let needs = self.rule().least;
-        match rank >= needs {
-            true => Ok(()),
-            false => Err(NotPermitted { node, needs }),
+        if rank >= needs {
+            Ok(())
+        } else {
+            Err(NotPermitted { node, needs })
         }
     }
 }
@@ -243,8 +244,8 @@ impl From<&image::ImageRequest> for Request {
 }
 
 impl From<EngineRequest<'_>> for Request {
-    fn from(errand: EngineRequest<'_>) -> Self {
-        match errand {
+    fn from(engine_request: EngineRequest<'_>) -> Self {
+        match engine_request {
             EngineRequest::List => Self::ListContainers,
             EngineRequest::Events => Self::FollowEvents,
             EngineRequest::Container { .. } => Self::UseContainer,

@@ -181,7 +181,9 @@ impl Rbac {
 /// Returns a ClusterRole's rules. With an aggregation rule, these are the rules of the roles that it
 /// selects, directly or through other aggregated roles, instead of its own.
 fn aggregate(name: &str, roles: &BTreeMap<&str, RbacObject>) -> Arc<[PolicyRule]> {
-    let (mut rules, mut visited, mut queue) = (Vec::new(), BTreeSet::from([name]), vec![name]);
+    let mut rules = Vec::new();
+    let mut visited = BTreeSet::from([name]);
+    let mut queue = vec![name];
     while let Some(role) = queue.pop().and_then(|it| roles.get(it)) {
         let Some(aggregation) = &role.aggregation_rule else {
             rules.extend(role.rules.iter().cloned());

@@ -33,7 +33,8 @@ impl Rbac {
         if matches!(resource_key, CLUSTER_ROLES | CLUSTER_ROLE_BINDINGS) {
             object.metadata.namespace.clear();
         }
-        let (rights, namespace) = (self.rights(subject), object.metadata.namespace.as_str());
+        let rights = self.rights(subject);
+        let namespace = object.metadata.namespace.as_str();
         let may = |verb: &str, is_cluster_role: bool, name: &str| {
             let request = Attributes {
                 verb,
@@ -119,7 +120,8 @@ impl Rbac {
     /// Requires the right to write bindings wherever a binding's accounts are. A right given to
     /// another namespace's account would lock that namespace's operators out of their workloads.
     fn check_subjects(&self, writer: &Subject, binding: &RbacObject) -> Result<(), String> {
-        let (own, rights) = (binding.metadata.namespace.as_str(), self.rights(writer));
+        let own = binding.metadata.namespace.as_str();
+        let rights = self.rights(writer);
         for subject in binding.subjects.iter().filter(|_| !own.is_empty()) {
             let user = subject.user_name(own);
             let account = user.as_deref().map(Subject::account);
@@ -181,9 +183,10 @@ impl Rbac {
         if missing.next().is_some() {
             examples.push("and more".to_owned());
         }
-        match examples.is_empty() {
-            true => Ok(()),
-            false => Err(examples.join(", ")),
+        if examples.is_empty() {
+            Ok(())
+        } else {
+            Err(examples.join(", "))
         }
     }
 }

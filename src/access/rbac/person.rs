@@ -59,9 +59,10 @@ impl<'a> Person<'a> {
     }
 
     fn role_in(self, namespace: &str) -> Option<ClientRole> {
-        match self.namespaces.is_cluster_wide() {
-            true => Some(self.role),
-            false => (self.namespaces.role_in(namespace)).map(|it| it.min(ClientRole::Operator)),
+        if self.namespaces.is_cluster_wide() {
+            Some(self.role)
+        } else {
+            (self.namespaces.role_in(namespace)).map(|it| it.min(ClientRole::Operator))
         }
     }
 

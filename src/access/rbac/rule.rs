@@ -51,9 +51,12 @@ impl PolicyRule {
             return false;
         }
         if !request.path.is_empty() {
-            return self.paths.iter().any(|it| match it.ends_with('*') {
-                true => request.path.starts_with(it.trim_end_matches('*')),
-                false => it == request.path,
+            return self.paths.iter().any(|it| {
+                if it.ends_with('*') {
+                    request.path.starts_with(it.trim_end_matches('*'))
+                } else {
+                    it == request.path
+                }
             });
         }
         let is_resource = |listed: &String| match listed.split_once('/') {

@@ -12,7 +12,8 @@ pub(super) fn race(
     admin: impl FnOnce(&mut Cluster),
 ) -> Result<(), Kind> {
     assert_eq!(cluster.authorize(&op), Ok(()));
-    let (seen, op) = (cluster.0.index(), Box::new(op));
+    let seen = cluster.0.index();
+    let op = Box::new(op);
     admin(&mut cluster);
     match cluster.try_apply(Op::Conditional { seen, op }) {
         Reply::Rejected(Rejected::ConditionFailed { kind, .. }) => Err(kind),

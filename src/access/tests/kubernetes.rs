@@ -413,7 +413,8 @@ fn a_workload_with_a_stronger_account_is_reserved_with_all_that_it_uses() {
     }
     let unused = object("Secret", "team", "settings", json!({}));
     assert_eq!(cluster.team_writes(&unused), Ok(()));
-    let (roles, service) = (team(), cluster.0.service(WEB).unwrap());
+    let roles = team();
+    let service = cluster.0.service(WEB).unwrap();
     let policy = cluster.policy().limited_to(Some(&roles));
     assert_denied(policy.existing_service(service), "service account");
 }

@@ -120,12 +120,12 @@ impl Cluster {
     }
 
     /// Returns the operation that replaces version `former` of the config `run` with the next one.
-    fn renew(&self, former: u128) -> Op {
-        let id = ConfigId::from_bits(former);
+    fn renew(&self, previous: u128) -> Op {
+        let id = ConfigId::from_bits(previous);
         Op::RenewConfig {
             former: id,
             version: self.0.config(id).unwrap().meta.version,
-            id: ConfigId::from_bits(former + 1),
+            id: ConfigId::from_bits(previous + 1),
             spec: script(),
         }
     }

@@ -279,7 +279,8 @@ fn what_an_admin_connected_across_namespaces_is_reserved() {
 #[test]
 fn links_grant_no_more_than_their_issuer_has() {
     use ClientRole::{Admin, Operator, Viewer};
-    let (own, none) = (team(), json!({}));
+    let own = team();
+    let none = json!({});
     let link = |role, asked: &Value| delegate((Operator, Some(&own)), (role, roles(asked)));
     assert_eq!(link(None, &none), Ok((Operator, team())));
     let viewers = roles(&json!({"team": "viewer", "lab": "viewer"}));
@@ -323,7 +324,9 @@ fn texts_lose_the_names_of_other_namespaces() {
         assert_eq!(conceal(text, &team(), &cluster.0), expected);
     }
     let in_use = |by: &str| {
-        let (kind, name, by) = (Kind::Network, "team_net".to_owned(), by.to_owned());
+        let kind = Kind::Network;
+        let name = "team_net".to_owned();
+        let by = by.to_owned();
         let rejected = conceal_rejection(Rejected::InUse { kind, name, by }, &team(), &cluster.0);
         rejected.to_string()
     };

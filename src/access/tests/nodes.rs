@@ -63,9 +63,10 @@ fn only_admins_activate_a_node_that_would_then_be_promoted() {
         assert_eq!(cluster.authorize(&drain), Ok(()));
         cluster.apply(drain);
         let activate = update(&cluster, 4, |spec| spec.availability = Availability::Active);
-        match is_promoted {
-            true => assert_denied(cluster.authorize(&activate), "would be promoted"),
-            false => assert_eq!(cluster.authorize(&activate), Ok(()), "{zones:?}"),
+        if is_promoted {
+            assert_denied(cluster.authorize(&activate), "would be promoted")
+        } else {
+            assert_eq!(cluster.authorize(&activate), Ok(()), "{zones:?}")
         }
     }
 }

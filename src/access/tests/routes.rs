@@ -29,7 +29,9 @@ fn secret() -> Box<SecretSpec> {
 }
 
 fn with_secret() -> Cluster {
-    let (mut cluster, id, spec) = (Cluster::new(), SECRET, secret());
+    let mut cluster = Cluster::new();
+    let id = SECRET;
+    let spec = secret();
     cluster.apply(Op::CreateSecret { id, spec });
     cluster
 }
@@ -71,9 +73,10 @@ fn the_hosts_of_a_reserved_service_are_reserved() {
         let ordinary = Cluster::with(&[routed(plain(), present)]);
         assert_eq!(ordinary.authorize(&op), Ok(()), "{wanted}");
         let reserved = Cluster::with(&[routed(privileged(), present)]);
-        match is_shared {
-            true => assert_denied(reserved.authorize(&op), "service web is reserved"),
-            false => assert_eq!(reserved.authorize(&op), Ok(()), "{wanted}"),
+        if is_shared {
+            assert_denied(reserved.authorize(&op), "service web is reserved")
+        } else {
+            assert_eq!(reserved.authorize(&op), Ok(()), "{wanted}")
         }
     }
 }
@@ -153,7 +156,8 @@ fn an_operation_fails_if_its_host_or_secret_has_a_new_user() {
 
 #[test]
 fn users_are_for_admins_and_sessions_and_certificates_for_no_client() {
-    let (cluster, name) = (Cluster::new(), || "alice".to_owned());
+    let cluster = Cluster::new();
+    let name = || "alice".to_owned();
     let allowed = |op: &Op| {
         let roles = [ClientRole::Viewer, ClientRole::Operator, ClientRole::Admin];
         roles.map(|role| proposal(role, op, &cluster.0).is_ok())

@@ -353,7 +353,8 @@ impl Agent {
     /// Returns the services that are scaled to zero and for which connections or requests are
     /// waiting on this node.
     pub(crate) fn called(&self) -> BTreeSet<ServiceId> {
-        let (assignment, calls) = (self.assignment(), self.calls());
+        let assignment = self.assignment();
+        let calls = self.calls();
         let services = assignment.map(|it| it.services_at(&calls.borrow()));
         &services.unwrap_or_default() | &*self.outputs.held_requests.borrow()
     }
@@ -380,7 +381,8 @@ impl Agent {
     pub fn set_host(&self, hostname: String, host_network: HostNetwork) {
         self.outputs.machine.send_if_modified(|machine| {
             let changed = machine.hostname != hostname || machine.host_network != host_network;
-            (machine.hostname, machine.host_network) = (hostname, host_network);
+            machine.hostname = hostname;
+            machine.host_network = host_network;
             changed
         });
     }

@@ -143,7 +143,8 @@ impl Agent {
         let known = known.map(|it| Arc::new(restrict_to_host(it, config.ipv6)));
         let assignment = watch::Sender::new(known.clone());
         let statuses = TaskStatusTable::new(config.node, records);
-        let (work, storing) = (Group::new(), Group::new());
+        let work = Group::new();
+        let storing = Group::new();
         let gossip = watch::Sender::new(Arc::default());
         let paths = watch::Sender::new(Arc::default());
         let heard = (gossip.subscribe(), paths.subscribe());
@@ -180,7 +181,8 @@ impl Agent {
                 volumes: volumes.clone(),
             },
         );
-        let (outputs, drift_checker) = (parts.outputs(), parts.drift_checker(&assignment));
+        let outputs = parts.outputs();
+        let drift_checker = parts.drift_checker(&assignment);
         storing.tasks.spawn_critical(store::keep(
             store,
             known,

@@ -133,9 +133,10 @@ pub(super) fn contents(
     }
     let layers = listed.layers.iter().zip(digests).map(|(path, digest)| {
         let layer = file(files, path)?;
-        match layer.digest == digest {
-            true => Ok(layer),
-            false => Err(ArchiveError::Damaged(digest)),
+        if layer.digest == digest {
+            Ok(layer)
+        } else {
+            Err(ArchiveError::Damaged(digest))
         }
     });
     Ok(ImageContents {
@@ -264,9 +265,11 @@ mod tests {
 
     #[test]
     fn written_manifest_has_no_tags() {
-        let (image, base) = (layer(9).digest, layer(1).digest);
+        let image = layer(9).digest;
+        let base = layer(1).digest;
         let manifest = String::from_utf8(manifest(image, &[base])).unwrap();
-        let (image, base) = (image.hex(), base.hex());
+        let image = image.hex();
+        let base = base.hex();
         assert_eq!(
             manifest,
             format!(

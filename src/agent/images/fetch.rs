@@ -242,7 +242,8 @@ impl Download<'_> {
     async fn run(mut self) -> Result<Result<(), Vec<NodeId>>, FetchError> {
         let is = self.layer.is;
         let mut draft = HashingWriter::new(self.layer.file.clone());
-        let (mut progress_at, mut spent) = (Instant::now(), BTreeSet::new());
+        let mut progress_at = Instant::now();
+        let mut spent = BTreeSet::new();
         while draft.taken() < is.bytes {
             let before = draft.taken();
             let Some(source) = self.source(before, &spent).await else {
@@ -317,7 +318,8 @@ impl Download<'_> {
 
     /// Reads chunks from one node until it stops sending.
     async fn read(&self, source: NodeId, draft: &mut HashingWriter) -> io::Result<()> {
-        let (is, peers) = (self.layer.is, &self.images.peers);
+        let is = self.layer.is;
+        let peers = &self.images.peers;
         let step = usize::try_from(PIECE_BYTES).map_err(io::Error::other)?;
         let offsets = (draft.taken()..is.bytes).step_by(step);
         let mut pieces = stream::iter(offsets)

@@ -68,7 +68,8 @@ async fn pull_only(
     runtime: &dyn Runtime,
     wanted: &DesiredImage,
 ) -> Result<ObtainedImage, RuntimeError> {
-    let (reference, login) = (&wanted.reference, wanted.login.as_ref());
+    let reference = &wanted.reference;
+    let login = wanted.login.as_ref();
     let may_skip = wanted.policy.is_some_and(|it| it != PullPolicy::Always);
     if may_skip && runtime.inspect_image(reference).await?.is_some() {
         return Ok(ObtainedImage::default());

@@ -28,8 +28,10 @@ pub fn image_archive(bytes: &[u8]) -> Option<()> {
 
 /// Parses the input as a `manifest.json`, an OCI manifest or index, and a config.
 pub fn image_description(bytes: &[u8]) -> Option<()> {
-    let (listed, layers) = (listed(bytes), layers_of(bytes));
-    let (manifest, platform) = (Manifest::parse(bytes), platform_of(bytes));
+    let listed = listed(bytes);
+    let layers = layers_of(bytes);
+    let manifest = Manifest::parse(bytes);
+    let platform = platform_of(bytes);
     assert!(Manifest::parse(&archive_index(bytes)).is_ok());
     let parsed = listed.map(drop).or(layers.map(drop));
     parsed.or(manifest.map(drop)).or(platform.map(drop)).ok()

@@ -41,15 +41,17 @@ impl HashingWriter {
     /// Appends data, and writes the buffer once it is full.
     pub(super) async fn push(&mut self, more: &[u8]) -> io::Result<()> {
         self.waiting.extend_from_slice(more);
-        match self.waiting.len() < BATCH_BYTES {
-            true => Ok(()),
-            false => self.flush().await,
+        if self.waiting.len() < BATCH_BYTES {
+            Ok(())
+        } else {
+            self.flush().await
         }
     }
 
     /// Writes all buffered data.
     pub(super) async fn flush(&mut self) -> io::Result<()> {
-        let (file, at) = (self.file.clone(), self.bytes);
+        let file = self.file.clone();
+        let at = self.bytes;
         let batch: Bytes = mem::take(&mut self.waiting).freeze();
         let mut digest = mem::take(&mut self.digest);
         self.bytes += batch.len() as u64;

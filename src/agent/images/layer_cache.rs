@@ -206,7 +206,9 @@ mod tests {
     fn unused_layers_are_removed() {
         let folder = tempfile::tempdir().unwrap();
         let cache = LayerCache::new(folder.path().join("images"));
-        let (one, coming, huge) = (layer(1, 3), layer(2, 3), layer(3, BYTES_MAX));
+        let one = layer(1, 3);
+        let coming = layer(2, 3);
+        let huge = layer(3, BYTES_MAX);
         cache.add(one, Arc::new(cache.blank(3).unwrap()));
         let begun = cache.begin(coming).unwrap();
         cache.tidy(Instant::now() + IDLE_MAX / 2);

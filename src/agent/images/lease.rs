@@ -47,8 +47,10 @@ mod tests {
 
     #[test]
     fn one_node_holds_the_lease_until_done_or_unresponsive() {
-        let (one, two) = (NodeId::from_bits(1), NodeId::from_bits(2));
-        let (mut lease, now) = (Lease::default(), Instant::now());
+        let one = NodeId::from_bits(1);
+        let two = NodeId::from_bits(2);
+        let mut lease = Lease::default();
+        let now = Instant::now();
         assert!(lease.take(one, now, false));
         assert!(!lease.take(two, now, false));
         assert!(lease.take(one, now, true));

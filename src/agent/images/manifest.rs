@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn every_link_from_the_id_to_the_layers_is_verified() {
-        let (plain, other) = (classic(1), classic(2));
+        let plain = classic(1);
+        let other = classic(2);
         assert!(verify(digest_of(&plain.config), &plain));
         assert!(!verify(digest_of(&other.config), &plain));
         let manifest = manifests_for(&plain).remove(0);

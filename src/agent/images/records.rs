@@ -191,7 +191,8 @@ impl Records {
     }
 
     async fn save(&self) {
-        let (path, content) = (self.path.clone(), self.lock().clone());
+        let path = self.path.clone();
+        let content = self.lock().clone();
         // `write` logs its own failures.
         let _ = spawn_blocking(move || write(&path, &content)).await;
     }
@@ -243,7 +244,8 @@ mod tests {
             };
             records.provenance(&view).origin("app")
         };
-        let (upgraded, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let upgraded = tempfile::tempdir().unwrap();
+        let new = tempfile::tempdir().unwrap();
         Records::open(upgraded.path(), Some(Timestamp(10)));
         Records::open(new.path(), None);
         // Reopening after a restart must not change the recorded time of the upgrade.

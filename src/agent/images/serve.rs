@@ -31,7 +31,8 @@ impl Images {
             CALLS_CONCURRENT,
             CALL_BYTES_MAX,
             move |peer, request| {
-                let (images, under_way) = (self.clone(), answered.clone());
+                let images = self.clone();
+                let under_way = answered.clone();
                 async move {
                     under_way.send_modify(|count| *count += 1);
                     let node = peer.node_id().and_then(|node| node.parse().ok());

@@ -115,7 +115,7 @@ impl Evictor {
             };
             let record = self.statuses.record_of(task.id);
             let Some(pod) = record
-                .filter(|it| !it.has_ended() && it.fate.is_none())
+                .filter(|it| !it.has_ended() && it.stop_reason.is_none())
                 .and_then(|it| it.pod)
             else {
                 continue;

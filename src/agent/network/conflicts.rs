@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn an_overlay_that_covers_the_gateway_is_refused_unless_a_container_runs_on_it() {
-        let (assignment, mut node) = (assignment(), NodeDescription::default());
+        let assignment = assignment();
+        let mut node = NodeDescription::default();
         node.host_network.gateways = vec!["10.0.1.254".parse().unwrap()];
         let refused = refused_networks(&assignment, &node, |_| false);
         let reason = "subnet 10.0.1.0/24 of network app contains the node's gateway 10.0.1.254";

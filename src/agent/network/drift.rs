@@ -61,9 +61,10 @@ impl DriftChecker {
     /// Checks for drift, and repairs it if `mend` is set.
     pub(crate) async fn examine(&self, mend: bool) -> DriftReport {
         let first = self.check().await;
-        let last = match mend && is_repairable(&first.drift) {
-            true => Some(self.mend().await),
-            false => None,
+        let last = if mend && is_repairable(&first.drift) {
+            Some(self.mend().await)
+        } else {
+            None
         };
         let (mut remaining, problems) = match last {
             Some(last) => (last.drift, last.problems),
@@ -333,10 +334,13 @@ mod tests {
             others
         );
         let strange = Ipv4Addr::new(192, 0, 2, 1);
-        let told = found(view(strange, running));
-        assert_eq!(told.len(), others + 1);
-        assert!(told[0].what.contains("has 192.0.2.1 on"), "{told:?}");
-        assert!(!is_repairable(&told));
+        let findings = found(view(strange, running));
+        assert_eq!(findings.len(), others + 1);
+        assert!(
+            findings[0].what.contains("has 192.0.2.1 on"),
+            "{findings:?}"
+        );
+        assert!(!is_repairable(&findings));
         // A container that was created but not started has no address yet.
         assert_eq!(found(view(strange, Phase::Created)), []);
     }

@@ -133,7 +133,8 @@ impl EngineNetworks {
         if !self.listing && self.tidy_at.is_some_and(|at| at <= now) {
             self.listing = true;
             self.tidy_at = None;
-            let (runtime, cluster) = (self.runtime.clone(), self.cluster);
+            let runtime = self.runtime.clone();
+            let cluster = self.cluster;
             self.jobs
                 .spawn(async move { Done::Listed(runtime.list_networks(cluster).await) });
         }
@@ -164,7 +165,8 @@ impl EngineNetworks {
     }
 
     fn ensure(&mut self, want: &DesiredNetwork) {
-        let (runtime, want) = (self.runtime.clone(), want.clone());
+        let runtime = self.runtime.clone();
+        let want = want.clone();
         self.jobs.spawn(async move {
             let result = match &want {
                 DesiredNetwork::Overlay(overlay) => runtime.ensure_network(overlay).await,

@@ -45,14 +45,14 @@ impl Exclusions {
         let mut silent = gossip.nodes.clone();
         // This node is alive, whatever others report.
         silent.remove(&assignment.node);
-        let said = |endpoint: &&NetworkEndpoint| {
-            let said = (endpoint.node, endpoint.task);
-            endpoint.node != assignment.node && gossip.dead.contains(&said)
+        let message = |endpoint: &&NetworkEndpoint| {
+            let message = (endpoint.node, endpoint.task);
+            endpoint.node != assignment.node && gossip.dead.contains(&message)
         };
         let mut dead = here;
         if !gossip.dead.is_empty() {
             // Accept a node's reports only about its own tasks.
-            dead.extend(endpoints(assignment).filter(said).map(|it| it.task));
+            dead.extend(endpoints(assignment).filter(message).map(|it| it.task));
         }
         Self {
             dead,
@@ -68,7 +68,8 @@ impl Exclusions {
         backends: impl Iterator<Item = T>,
         place: impl Fn(&T) -> (TaskId, NodeId),
     ) -> Vec<T> {
-        let (mut heard, mut suspected) = (Vec::new(), Vec::new());
+        let mut heard = Vec::new();
+        let mut suspected = Vec::new();
         for backend in backends {
             let (task, node) = place(&backend);
             match self.silent.get(&node) {

@@ -136,7 +136,8 @@ mod tests {
         let mut before = assignment();
         before.networks.truncate(1);
         before.networks[0].encrypted = true;
-        let (gateway, peer) = (before.networks[0].gateway, before.networks[0].peers[0]);
+        let gateway = before.networks[0].gateway;
+        let peer = before.networks[0].peers[0];
         before.tunnel = Some(AssignedTunnel {
             addr: Ipv4Addr::new(240, 83, 0, 1),
             keys: Vec::new(),

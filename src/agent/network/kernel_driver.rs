@@ -158,8 +158,8 @@ mod tests {
             panic!("{sorted:?}");
         };
         assert_eq!(cut.concerns, Concern::Encrypted);
-        let told = format!("encrypted networks are unavailable: {reason}");
-        assert_eq!(cut.message, told);
+        let message = format!("encrypted networks are unavailable: {reason}");
+        assert_eq!(cut.message, message);
         assert_eq!(busy.concerns, Concern::Node);
     }
 }

@@ -76,7 +76,8 @@ pub(crate) fn configure(
         let Some(assigned) = specs.get(&(task.service, task.spec_version)) else {
             continue;
         };
-        let (spec, namespace) = (&assigned.spec, &assigned.namespace);
+        let spec = &assigned.spec;
+        let namespace = &assigned.namespace;
         // A stopped task's address may belong to another container by now. Until then, a task must
         // stay in its namespace, or its names would lead to another's services while it stops.
         if matches!(task.want, DesiredPhase::Stopped | DesiredPhase::Removed)
@@ -237,7 +238,9 @@ mod tests {
 
     #[test]
     fn name_servers_keep_their_order_when_they_are_split() {
-        let (one, two, three) = ("192.0.2.1", "192.0.2.2", "192.0.2.3");
+        let one = "192.0.2.1";
+        let two = "192.0.2.2";
+        let three = "192.0.2.3";
         for (servers, first, last) in [
             (&[one, two][..], &[][..], &[one, two][..]),
             (&[one, two, three], &[one], &[two, three]),

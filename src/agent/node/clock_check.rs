@@ -30,8 +30,8 @@ struct Sample {
 impl ClockCheck {
     /// Records a sample. The request was sent at `asked` and the response arrived at `heard`, both
     /// on the local clock. `there` is the leader's time in the response.
-    pub(crate) fn answered(&mut self, asked: Timestamp, there: Timestamp, heard: Timestamp) {
-        let round_trip = heard - asked;
+    pub(crate) fn answered(&mut self, asked: Timestamp, there: Timestamp, received_at: Timestamp) {
+        let round_trip = received_at - asked;
         // The local clock was set back during the request.
         if round_trip < Nanos::ZERO {
             return self.samples.clear();
@@ -62,11 +62,11 @@ impl ClockCheck {
         } else {
             REPORT_THRESHOLD
         };
-        let differs = |told: &Nanos| {
-            told.0.saturating_sub(best.ahead.0).saturating_abs() >= CLEAR_THRESHOLD.0
+        let differs = |reported: &Nanos| {
+            reported.0.saturating_sub(best.ahead.0).saturating_abs() >= CLEAR_THRESHOLD.0
         };
-        let told = before.filter(|told| !differs(told));
-        (certain > allowed.0).then(|| told.unwrap_or(best.ahead))
+        let reported = before.filter(|reported| !differs(reported));
+        (certain > allowed.0).then(|| reported.unwrap_or(best.ahead))
     }
 }
 

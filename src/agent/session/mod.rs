@@ -222,7 +222,8 @@ async fn run_session(config: &SessionConfig, manager: &ManagerAddr, deadline: Du
 }
 
 async fn dial(pool: &Pool, manager: &ManagerAddr, deadline: Duration) -> Result<Connection, End> {
-    let (node, id) = (manager.node, manager.node.to_string());
+    let node = manager.node;
+    let id = manager.node.to_string();
     pool.set_address(&id, manager.addr.as_str());
     match pool.get(&id, SESSION, deadline).await {
         Ok(connection) => Ok(connection),
@@ -335,14 +336,16 @@ async fn send_loop(
 ) {
     let mut applied = config.agent.applied();
     let mut descriptions = config.agent.descriptions();
-    let mut beat = tokio::time::interval(match leader == config.agent.node() {
-        true => HEARTBEAT_OWN,
-        false => HEARTBEAT,
+    let mut beat = tokio::time::interval(if leader == config.agent.node() {
+        HEARTBEAT_OWN
+    } else {
+        HEARTBEAT
     });
     beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut ask = tokio::time::interval(LEASE_INTERVAL);
     ask.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut ask_time, mut times_asked) = (tokio::time::interval(INITIAL_CLOCK_INTERVAL), 0);
+    let mut ask_time = tokio::time::interval(INITIAL_CLOCK_INTERVAL);
+    let mut times_asked = 0;
     ask_time.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut calls = config.agent.calls();
     let mut held = config.agent.held_requests();

@@ -317,7 +317,8 @@ mod tests {
     async fn a_failed_write_is_reported_and_retried_until_it_succeeds() {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = Store::open(dir.path().to_owned(), None).unwrap();
-        let (tasks, stop) = (dir.path().join(TASKS), CancellationToken::new());
+        let tasks = dir.path().join(TASKS);
+        let stop = CancellationToken::new();
         fs::create_dir(&tasks).unwrap();
         let (assign, assignment) = watch::channel(None);
         let (machine, mut described) = watch::channel(NodeDescription::default());

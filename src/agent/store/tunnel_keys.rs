@@ -133,7 +133,8 @@ impl KeyRotator {
             return;
         }
         let keys = Arc::new(keys);
-        let (store, kept) = (self.store.clone(), keys.clone());
+        let store = self.store.clone();
+        let kept = keys.clone();
         // Persist the key before advertising it, so that a restart cannot lose a key that peers
         // use.
         let written = tokio::task::spawn_blocking(move || store.write_keys(&kept)).await;

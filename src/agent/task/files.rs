@@ -137,7 +137,8 @@ pub(super) fn filled_in(
     (kind, name): (FileKind, &str),
     data: &SecretPayload,
 ) -> Result<SecretPayload, FileError> {
-    let (kind, name) = (kind.word(), name.to_owned());
+    let kind = kind.word();
+    let name = name.to_owned();
     let Ok(text) = std::str::from_utf8(data.expose()) else {
         return Err(FileError::NoText { kind, name });
     };

@@ -123,9 +123,10 @@ impl TaskStatusTable {
     /// Marks a task's container as dead, or as running again.
     pub(crate) fn set_dead(&self, task: TaskId, dead: bool) {
         let mut inner = self.inner();
-        let changed = match dead {
-            true => inner.dead.insert(task),
-            false => inner.dead.remove(&task),
+        let changed = if dead {
+            inner.dead.insert(task)
+        } else {
+            inner.dead.remove(&task)
         };
         drop(inner);
         if changed {
@@ -219,7 +220,8 @@ impl TaskStatusTable {
 
     fn take_unsent(&self) -> Vec<TaskReport> {
         let mut inner = self.inner();
-        let (mut unsent, now) = (std::mem::take(&mut inner.unsent), Instant::now());
+        let mut unsent = std::mem::take(&mut inner.unsent);
+        let now = Instant::now();
         let due = inner.deferred.extract_if(.., |_, at| *at <= now);
         unsent.extend(due.map(|(task, _)| task));
         unsent
@@ -326,7 +328,8 @@ mod tests {
     #[tokio::test]
     async fn a_slow_reader_gets_the_newest_state_of_each_task_once() {
         let statuses = TaskStatusTable::new(NodeId::from_bits(1), BTreeMap::new());
-        let (one, two) = (TaskId::from_bits(1), TaskId::from_bits(2));
+        let one = TaskId::from_bits(1);
+        let two = TaskId::from_bits(2);
         for state in [
             TaskState::Accepted,
             TaskState::Preparing,

@@ -123,7 +123,8 @@ impl Values<'_> {
         &self,
         from: &ValueRef,
     ) -> Result<Vec<(String, Vec<u8>)>, FileError> {
-        let (kind, name) = (from.resource().trim_end_matches('s'), from.name.clone());
+        let kind = from.resource().trim_end_matches('s');
+        let name = from.name.clone();
         match self.file(from).map(|file| &file.data) {
             None if from.optional => Ok(Vec::new()),
             None => Err(FileError::Unresolved(format!("{kind} {name:?} not found"))),
@@ -159,7 +160,8 @@ impl Values<'_> {
         if from.kubernetes {
             return self.document_value(from);
         }
-        let (kind, name) = (from.kind.word(), from.name.clone());
+        let kind = from.kind.word();
+        let name = from.name.clone();
         let value = match self.file(from) {
             None => Err("it does not exist".to_owned()),
             Some(AssignedFile { data: None, .. }) => return Err(FileError::Awaited { kind, name }),
@@ -167,14 +169,15 @@ impl Values<'_> {
                 data: Some(data),
                 is_template,
                 ..
-            }) => match is_template {
-                true => {
+            }) => {
+                if *is_template {
                     let template = (from.kind, from.name.as_str());
                     let data = filled_in(self.config, spec, self.fields, template, data)?;
                     from.extract(data.expose())
+                } else {
+                    from.extract(data.expose())
                 }
-                false => from.extract(data.expose()),
-            },
+            }
         };
         match value {
             Ok(value) => Ok(Some(value)),

@@ -141,7 +141,8 @@ mod real {
             secrets: vec![secret],
             ..ContainerSpec::default()
         });
-        let (task, stays) = (fixture.task(service, &[]), fixture.task(waiting, &[]));
+        let task = fixture.task(service, &[]);
+        let stays = fixture.task(waiting, &[]);
         let start = |fixture: &Fixture| {
             let mut config = fixture.config(dir.path());
             config.memory_dir = Some(root.clone());

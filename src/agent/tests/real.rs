@@ -184,7 +184,8 @@ fn a_task_calls_a_service_by_its_name_through_the_nodes_own_tables() {
     let mut fixture = Fixture::new();
     let network = fixture.network(203);
     let dir = tempfile::tempdir().unwrap();
-    let (config, socket) = (fixture.config(dir.path()), engine.socket());
+    let config = fixture.config(dir.path());
+    let socket = engine.socket();
     let agent = node.spawn(async move {
         let path = Arc::new(DataPath::start(&[]).unwrap());
         let driver = Arc::new(NetDriver::new(path));

@@ -70,7 +70,8 @@ mod real {
 
     #[tokio::test]
     async fn a_kubernetes_pod_has_its_names_its_user_and_nested_mounts() {
-        let (engine, mut fixture) = (engine::engine().await, Fixture::new());
+        let engine = engine::engine().await;
+        let mut fixture = Fixture::new();
         let host = tempfile::tempdir().unwrap();
         // The domain is longer than the kernel's limit for one.
         let subdomain = "s".repeat(60);
@@ -102,7 +103,8 @@ mod real {
                 ],
             },
         });
-        let (network, service) = (fixture.network(78), fixture.pod(main, extension));
+        let network = fixture.network(78);
+        let service = fixture.pod(main, extension);
         let task = fixture.task(service, &[network]);
         fixture.tasks[0].pod = Some(Arc::new(AssignedPod {
             name: "web-0".to_owned(),
@@ -117,7 +119,8 @@ mod real {
     #[tokio::test]
     async fn another_image_under_the_name_of_the_sandbox_is_replaced() {
         let engine = engine::own_engine().await;
-        let (client, docker) = (engine.client().await, Docker::new(&engine.socket()));
+        let client = engine.client().await;
+        let docker = Docker::new(&engine.socket());
         let (repository, tag) = SANDBOX_IMAGE.split_once(':').unwrap();
         let options = TagImageOptionsBuilder::default().repo(repository).tag(tag);
         client

@@ -86,7 +86,8 @@ impl Gauge {
             ..Counters::default()
         };
         self.read(window, at, network, &beside);
-        (self.usage.containers, self.members) = (containers, members);
+        self.usage.containers = containers;
+        self.members = members;
     }
 
     /// Returns the current usage, unless the last sample is stale.
@@ -116,7 +117,8 @@ mod tests {
             sent_bytes: Some(second * 100),
             ..Counters::default()
         };
-        let (mut gauge, start) = (Gauge::default(), Instant::now());
+        let mut gauge = Gauge::default();
+        let start = Instant::now();
         // The sidecar restarts before the last sample, so it has no rate yet.
         for (second, sidecar, cores) in [(0, "b", None), (1, "b", Some(0.5)), (2, "c", Some(0.25))]
         {

@@ -65,12 +65,12 @@ impl<const N: usize> Series<N> {
     /// Returns the mean of each metric over the windows `begin..end`.
     fn mean_over(&self, begin: u64, end: u64) -> [Option<f64>; N] {
         let forgotten = self.windows.is_full() && self.windows.first() > Some(begin);
-        match forgotten {
-            true => {
-                let (begin, end) = (begin / PER_MINUTE, end.div_ceil(PER_MINUTE));
-                mean(self.minutes.range(begin, end))
-            }
-            false => mean(self.windows.range(begin, end)),
+        if forgotten {
+            let begin = begin / PER_MINUTE;
+            let end = end.div_ceil(PER_MINUTE);
+            mean(self.minutes.range(begin, end))
+        } else {
+            mean(self.windows.range(begin, end))
         }
     }
 }
@@ -106,7 +106,7 @@ impl History {
     /// Returns the average usage over the windows `begin..end`.
     pub(super) fn over(&self, begin: u64, end: u64) -> Usage {
         let [cores, memory, received, sent, connections] = self.mean_over(begin, end);
-        let whole = |figure: Option<f64>| figure.map(|figure| figure.round() as u64);
+        let whole = |value: Option<f64>| value.map(|value| value.round() as u64);
         Usage {
             cores: cores.map(rounded),
             memory_bytes: whole(memory),
@@ -203,13 +203,14 @@ impl<const N: usize> Ring<N> {
             let place = usize::try_from(number.saturating_sub(first)).unwrap_or(usize::MAX);
             place.min(self.samples.len())
         };
-        let (begin, end) = (place(begin), place(end));
+        let begin = place(begin);
+        let end = place(end);
         self.samples.range(begin..end.max(begin))
     }
 }
 
 fn sample(usage: &Usage) -> Sample {
-    let whole = |figure: Option<u64>| figure.map(|figure| figure as f64);
+    let whole = |value: Option<u64>| value.map(|value| value as f64);
     let metrics = [
         usage.cores,
         whole(usage.memory_bytes),
@@ -225,9 +226,9 @@ fn mean<'a, const N: usize>(samples: impl Iterator<Item = &'a Sample<N>>) -> [Op
     let mut sums = [(0.0, 0_u32); N];
     for sample in samples {
         for ((sum, count), half) in sums.iter_mut().zip(sample) {
-            let figure = f32::from_bits(u32::from(*half) << 16);
-            if figure.is_finite() {
-                *sum += f64::from(figure);
+            let value = f32::from_bits(u32::from(*half) << 16);
+            if value.is_finite() {
+                *sum += f64::from(value);
                 *count += 1;
             }
         }
@@ -236,13 +237,13 @@ fn mean<'a, const N: usize>(samples: impl Iterator<Item = &'a Sample<N>>) -> [Op
 }
 
 /// Converts a value to the rounded upper half of its `f32`.
-fn halved(figure: Option<f64>) -> u16 {
-    let figure = figure.map_or(f32::NAN, |figure| figure as f32);
-    if !figure.is_finite() {
+fn halved(value: Option<f64>) -> u16 {
+    let value = value.map_or(f32::NAN, |value| value as f32);
+    if !value.is_finite() {
         return UNKNOWN;
     }
     // The shift leaves 16 bits, so the cast is lossless.
-    (figure.to_bits().saturating_add(1 << 15) >> 16) as u16
+    (value.to_bits().saturating_add(1 << 15) >> 16) as u16
 }
 
 #[cfg(test)]
@@ -331,11 +332,11 @@ mod tests {
         }
 
         #[test]
-        fn values_are_accurate_to_two_fifths_of_a_percent(figure in 1e-6_f64..1e18) {
-            let sample = [halved(Some(figure)); METRICS];
+        fn values_are_accurate_to_two_fifths_of_a_percent(value in 1e-6_f64..1e18) {
+            let sample = [halved(Some(value)); METRICS];
             let [read, ..] = mean([sample].iter());
-            let off = (read.unwrap() - figure).abs() / figure;
-            prop_assert!(off < 0.004, "{} reads {:?}", figure, read);
+            let off = (read.unwrap() - value).abs() / value;
+            prop_assert!(off < 0.004, "{} reads {:?}", value, read);
         }
     }
 }

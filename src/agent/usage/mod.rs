@@ -123,7 +123,8 @@ impl Meter {
 
     /// Returns the current usage of the node and its tasks.
     pub(crate) fn load(&self) -> NodeLoad {
-        let (now, readings) = (self.window(), self.readings());
+        let now = self.window();
+        let readings = self.readings();
         let tasks = readings.tasks.iter().filter_map(|(task, gauge)| {
             Some(TaskLoad {
                 task: *task,
@@ -204,7 +205,8 @@ impl Meter {
         loop {
             windows.tick().await;
             if let Some(sample) = proxy.stats().await {
-                let (now, window) = (Instant::now(), self.window());
+                let now = Instant::now();
+                let window = self.window();
                 self.readings().traffic.read(window, now, sample);
             }
         }
@@ -284,9 +286,10 @@ impl Meter {
             let ways = std::mem::take(&mut ways_out);
             let seen = spawn_blocking(move || {
                 let kernel = Kernel::default();
-                let ways = match ways.is_empty() {
-                    true => kernel.ways_out(),
-                    false => ways,
+                let ways = if ways.is_empty() {
+                    kernel.ways_out()
+                } else {
+                    ways
                 };
                 (kernel.machine(&ways), ways)
             });
@@ -297,7 +300,8 @@ impl Meter {
             if machine.counters.received_bytes.is_some() {
                 ways_out = ways;
             }
-            let (now, window) = (Instant::now(), self.window());
+            let now = Instant::now();
+            let window = self.window();
             let mut readings = self.readings();
             let mut tasks = Usage::default();
             for usage in readings.tasks.values().filter_map(|it| it.usage(window)) {

@@ -32,9 +32,9 @@ impl Meter {
             rounds.tick().await;
             let targets = self.targets();
             let asked = futures::stream::iter(targets).map(|target| self.scrape_task(target));
-            let told: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
+            let scraped: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
             // A failed scrape discards the task's earlier metrics.
-            self.readings().told = told.into_iter().flatten().collect();
+            self.readings().told = scraped.into_iter().flatten().collect();
         }
     }
 
@@ -70,8 +70,8 @@ impl Meter {
                 // Copy the previous values, so that the lock is not held while a long response is
                 // parsed.
                 let before = self.readings().told.get(&task).cloned();
-                let told = ScrapedMetrics::read(&text, metrics, Instant::now(), before.as_ref());
-                Some((task, told))
+                let scraped = ScrapedMetrics::read(&text, metrics, Instant::now(), before.as_ref());
+                Some((task, scraped))
             }
             Err(why) => {
                 tracing::debug!(%task, why, "cannot scrape the task's metrics");

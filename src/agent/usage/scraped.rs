@@ -32,7 +32,7 @@ impl ScrapedMetrics {
         before: Option<&Self>,
     ) -> Self {
         let samples = samples(text, wanted);
-        let figure = |(name, now): (&String, &Sample)| {
+        let value = |(name, now): (&String, &Sample)| {
             if !now.is_counter {
                 return Some((name.clone(), now.value));
             }
@@ -44,7 +44,7 @@ impl ScrapedMetrics {
         };
         Self {
             at,
-            metrics: samples.iter().filter_map(figure).collect(),
+            metrics: samples.iter().filter_map(value).collect(),
             samples,
         }
     }
@@ -84,7 +84,8 @@ fn sample(line: &str) -> Option<(&str, f64)> {
 
 /// Skips the label set, whose quoted values may contain any character.
 fn after_labels(text: &str) -> Option<&str> {
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     for (place, char) in text.char_indices() {
         match char {
             _ if is_escaped => is_escaped = false,
@@ -125,8 +126,8 @@ endless +Inf
         names.map(metric).to_vec()
     }
 
-    fn metrics(told: &ScrapedMetrics) -> Vec<(&str, f64)> {
-        let metrics = told.metrics.iter();
+    fn metrics(scraped: &ScrapedMetrics) -> Vec<(&str, f64)> {
+        let metrics = scraped.metrics.iter();
         metrics
             .map(|(name, value)| (name.as_str(), *value))
             .collect()
@@ -162,8 +163,8 @@ endless +Inf
     proptest! {
         #[test]
         fn no_text_breaks_the_reader(text in "[a-z#{}=\"\\\\ .0-9\n-]{0,80}") {
-            let told = ScrapedMetrics::read(&text, &wanted(), Instant::now(), None);
-            prop_assert!(told.metrics.values().all(|it| it.is_finite()));
+            let scraped = ScrapedMetrics::read(&text, &wanted(), Instant::now(), None);
+            prop_assert!(scraped.metrics.values().all(|it| it.is_finite()));
         }
     }
 }

@@ -252,7 +252,8 @@ pub(super) mod tests {
 
     #[test]
     fn totals_keep_rising_while_the_process_is_replaced() {
-        let (mut gauge, start) = (TrafficGauge::default(), Instant::now());
+        let mut gauge = TrafficGauge::default();
+        let start = Instant::now();
         let samples: [&[(&str, u64)]; 5] = [
             &[("old", 1_000)],
             &[("old", 1_050)],
@@ -281,7 +282,8 @@ pub(super) mod tests {
 
     #[test]
     fn rates_are_reported_until_they_are_stale_and_kept_in_histories() {
-        let (mut gauge, start) = (TrafficGauge::default(), Instant::now());
+        let mut gauge = TrafficGauge::default();
+        let start = Instant::now();
         gauge.read(0, start, sample(&[]));
         gauge.read(1, start + WINDOW, sample(&[("first", 100)]));
         let (usage, routes) = gauge.current(1).unwrap();

@@ -217,9 +217,7 @@ impl Volumes {
             _ => check_stoppable(name, &running)?,
         }
         if let Some(root) = self.replaceable(name, force).await? {
-            return self
-                .restore_beside(root, (name, force), claim, manager)
-                .await;
+            return self.restore_beside(root, name, force, claim, manager).await;
         }
         // Tasks that wait for the volume would start as soon as it exists, so it is created last.
         // Until then the files are in a temporary volume, whose name of 64 hex digits marks it as
@@ -231,7 +229,7 @@ impl Volumes {
             .await?;
         let result = match data_directory(&created) {
             Ok(root) => {
-                self.restore_beside(root, (name, force), claim.clone(), manager)
+                self.restore_beside(root, name, force, claim.clone(), manager)
                     .await
             }
             Err(reason) => Err(ArchiveError::Conflict(reason)),
@@ -264,15 +262,18 @@ impl Volumes {
     async fn restore_beside(
         &self,
         root: PathBuf,
-        (name, force): (&str, bool),
+        name: &str,
+        force: bool,
         claim: Arc<Claim>,
         manager: &Manager,
     ) -> Result<(), ArchiveError> {
         let running = Vec::new();
         manager.send(&ArchiveMessage::Ready { running }).await?;
-        let (reader, thread_claim) = (manager.reader.clone().lock_owned().await, claim.clone());
+        let reader = manager.reader.clone().lock_owned().await;
+        let thread_claim = claim.clone();
         let staged = blocking::run(move |waiter| {
-            let (_claim, chunk) = (thread_claim, Some(Bytes::new()));
+            let _claim = thread_claim;
+            let chunk = Some(Bytes::new());
             Staged::extract(
                 &root,
                 ChunkReader {

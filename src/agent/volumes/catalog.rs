@@ -174,9 +174,12 @@ pub(super) async fn sizes(paths: Vec<Option<PathBuf>>) -> Vec<Option<u64>> {
                 } else {
                     end
                 };
-                let mut in_time = || match Instant::now() < deadline {
-                    true => Ok(()),
-                    false => Err(io::ErrorKind::TimedOut.into()),
+                let mut in_time = || {
+                    if Instant::now() < deadline {
+                        Ok(())
+                    } else {
+                        Err(io::ErrorKind::TimedOut.into())
+                    }
                 };
                 swarmr_volume::disk_usage(&path?, &mut in_time).ok()
             });

@@ -167,11 +167,12 @@ impl Volumes {
     }
 
     fn check_not_moving(&self, name: &str) -> Result<(), String> {
-        match self.transfers.borrow().iter().any(|it| it.volume == name) {
-            true => Err(format!(
+        if self.transfers.borrow().iter().any(|it| it.volume == name) {
+            Err(format!(
                 "volume {name} is being moved; wait, or run `swarmr volume move --cancel {name}`"
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
@@ -265,7 +266,8 @@ fn find<'a>(all: &'a [AssignedTransfer], key: &TransferKey) -> Option<&'a Assign
 
 /// Returns the directory that holds a volume's data, or the reason why this node cannot access it.
 fn data_directory(volume: &EngineVolume) -> Result<PathBuf, String> {
-    let (name, path) = (&volume.name, &volume.mountpoint);
+    let name = &volume.name;
+    let path = &volume.mountpoint;
     if !volume.is_plain() {
         return Err(match volume.driver.as_str() {
             "local" => format!(

@@ -60,9 +60,10 @@ impl From<Error> for Failure {
 
 impl From<RuntimeError> for Failure {
     fn from(error: RuntimeError) -> Self {
-        match error.is_passing() {
-            true => Self::Transient(on_target(error)),
-            false => Self::Permanent(on_target(error)),
+        if error.is_passing() {
+            Self::Transient(on_target(error))
+        } else {
+            Self::Permanent(on_target(error))
         }
     }
 }
@@ -70,9 +71,10 @@ impl From<RuntimeError> for Failure {
 impl From<TransferRefusal> for Failure {
     fn from(refusal: TransferRefusal) -> Self {
         let reason = format!("on the source node: {}", refusal.reason);
-        match refusal.is_permanent {
-            true => Self::Permanent(reason),
-            false => Self::Transient(reason),
+        if refusal.is_permanent {
+            Self::Permanent(reason)
+        } else {
+            Self::Transient(reason)
         }
     }
 }
@@ -91,7 +93,8 @@ fn unreachable_source(error: &(impl std::error::Error + 'static)) -> Failure {
 impl Volumes {
     /// Runs each assigned transfer whose target is this node.
     pub(crate) async fn receive_transfers(self: Arc<Self>) {
-        let (mut transfers, mut tasks) = (self.transfers.subscribe(), JoinSet::new());
+        let mut transfers = self.transfers.subscribe();
+        let mut tasks = JoinSet::new();
         let mut started = BTreeSet::new();
         loop {
             for transfer in transfers.borrow_and_update().iter() {
@@ -114,7 +117,8 @@ impl Volumes {
     /// Runs each pass of one transfer as the leader assigns it, until the transfer is removed from
     /// the assignment.
     async fn receive(self: Arc<Self>, key: TransferKey) -> TransferKey {
-        let (mut transfers, target) = (self.transfers.subscribe(), Arc::default());
+        let mut transfers = self.transfers.subscribe();
+        let target = Arc::default();
         loop {
             let assigned = find(&transfers.borrow(), &key).map(|it| it.pass);
             self.reports.send_modify(|reports| {
@@ -130,7 +134,8 @@ impl Volumes {
             };
             let working = async {
                 if let Some(pass) = pass {
-                    let (volumes, key) = (self.clone(), key.clone());
+                    let volumes = self.clone();
+                    let key = key.clone();
                     PassRunner { volumes, key, pass }.run(&target).await;
                 }
                 std::future::pending::<()>().await;
@@ -154,9 +159,13 @@ struct PassRunner {
 
 impl PassRunner {
     async fn run(&self, target: &Arc<Mutex<Target>>) {
-        let (volume, pass, began) = (self.key.0.as_str(), self.pass, Instant::now());
+        let volume = self.key.0.as_str();
+        let pass = self.pass;
+        let began = Instant::now();
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
-        let (mut rounds, mut failures, mut mismatches) = (0, 0, 0);
+        let mut rounds = 0;
+        let mut failures = 0;
+        let mut mismatches = 0;
         let mut previous: Option<Summary> = None;
         let status = loop {
             let reason = match self.round(target, previous.is_some()).await {
@@ -164,7 +173,8 @@ impl PassRunner {
                     let Summary { bytes, entries } = summary;
                     let elapsed = began.elapsed();
                     tracing::info!(volume, ?pass, bytes, entries, ?elapsed, "received a volume");
-                    (rounds, mismatches) = (rounds + 1, 0);
+                    rounds += 1;
+                    mismatches = 0;
                     backoff.reset();
                     let is_last = pass == Pass::Final || rounds == LIVE_ROUNDS_MAX;
                     if is_last || !is_worth_repeating(summary, previous.replace(summary)) {
@@ -201,7 +211,8 @@ impl PassRunner {
     }
 
     fn report(&self, status: TransferStatus) {
-        let ((volume, id), pass) = (self.key.clone(), self.pass);
+        let (volume, id) = self.key.clone();
+        let pass = self.pass;
         let report = TransferReport {
             volume,
             id,
@@ -223,7 +234,8 @@ impl PassRunner {
         target: &Arc<Mutex<Target>>,
         is_repeat: bool,
     ) -> Result<Summary, Failure> {
-        let (volumes, name) = (&self.volumes, &self.key.0);
+        let volumes = &self.volumes;
+        let name = &self.key.0;
         if self.pass == Pass::Live && !is_repeat {
             self.fetch_images().await?;
         }
@@ -294,7 +306,8 @@ impl PassRunner {
     /// Asks the source node for one round of copying. Returns the stream that carries the data, and
     /// the volume with the source's labels and options.
     async fn request(&self) -> Result<(Duplex, EngineVolume), Failure> {
-        let ((volume, id), pass) = (self.key.clone(), self.pass);
+        let (volume, id) = self.key.clone();
+        let pass = self.pass;
         let transfer = find(&self.volumes.transfers.borrow(), &self.key).cloned();
         let (Some(pool), Some(transfer)) = (&self.volumes.pool, transfer) else {
             return Err(unreachable_source(&blocking::cancelled()));

@@ -87,7 +87,8 @@ impl Volumes {
                 return;
             }
         };
-        let (labels, options) = (volume.labels, volume.options);
+        let labels = volume.labels;
+        let options = volume.options;
         let accepted = TransferReply::Accepted { labels, options };
         if framing::send(&mut stream, &accepted).await.is_err() {
             return;
@@ -106,7 +107,8 @@ impl Volumes {
         &self,
         requested: &Requested,
     ) -> Result<(EngineVolume, PathBuf), TransferRefusal> {
-        let (name, mut transfers) = (&requested.key.0, self.transfers.subscribe());
+        let name = &requested.key.0;
+        let mut transfers = self.transfers.subscribe();
         let assigned = async { transfers.wait_for(|all| requested.is_in(all)).await.is_ok() };
         if timeout(REQUEST_WITHIN, assigned).await != Ok(true) {
             let reason = "the leader has not assigned this transfer";
@@ -137,7 +139,8 @@ impl Volumes {
         let key = requested.key.clone();
         let source = lock(&self.sources).entry(key).or_insert_with(fresh).clone();
         let mut source = source.lock_owned().await;
-        let (volumes, requested) = (self.clone(), requested.clone());
+        let volumes = self.clone();
+        let requested = requested.clone();
         blocking::run(move |waiter| {
             let mut is_still_unused = || {
                 let unused = async { Ok(volumes.check_unused(&requested.key.0).await) };

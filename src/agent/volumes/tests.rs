@@ -29,19 +29,20 @@ struct Node {
 }
 
 fn nodes<const COUNT: usize>() -> [Node; COUNT] {
-    let (cluster, now) = (ClusterId::from_bits(7).to_string(), SystemTime::now());
+    let cluster = ClusterId::from_bits(7).to_string();
+    let now = SystemTime::now();
     let ca = Ca::create(&cluster, now).unwrap();
     std::array::from_fn(|number| {
-        let (id, key) = (
-            NodeId::from_bits(number as u128 + 1),
-            NodeKey::generate().unwrap(),
-        );
-        let (csr, day) = (key.csr().unwrap(), Duration::from_secs(86_400));
+        let id = NodeId::from_bits(number as u128 + 1);
+        let key = NodeKey::generate().unwrap();
+        let csr = key.csr().unwrap();
+        let day = Duration::from_secs(86_400);
         let chain = ca.issue(&csr, &id.to_string(), Role::Worker, &cluster, day, now);
         let identity = NodeIdentity::from_pem(&chain.unwrap(), key, ca.root_pem()).unwrap();
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let door = Endpoint::bind(loopback, Credentials::new(identity).unwrap()).unwrap();
-        let (engine, directory) = (FakeRuntime::default(), tempfile::tempdir().unwrap());
+        let engine = FakeRuntime::default();
+        let directory = tempfile::tempdir().unwrap();
         let volumes = Arc::new(Volumes::new(
             id,
             RetainedLogs::for_tests(Arc::new(engine.clone()), directory.path()),
@@ -88,7 +89,8 @@ impl Node {
 
     /// Waits, as a new session would, for a status of the pass whose text contains `expected`.
     async fn reports(&self, pass: Pass, expected: &str) -> TransferStatus {
-        let (mut reports, mut seen) = (self.volumes.reports(), Vec::new());
+        let mut reports = self.volumes.reports();
+        let mut seen = Vec::new();
         let waiting = async {
             loop {
                 let report = reports.next().await;
@@ -218,7 +220,8 @@ async fn a_target_does_not_write_under_a_running_container() {
 
 #[tokio::test]
 async fn missing_and_unsupported_volumes_fail_the_move() {
-    let (mut bind, mut plugin) = (EngineVolume::local("data"), EngineVolume::local("data"));
+    let mut bind = EngineVolume::local("data");
+    let mut plugin = EngineVolume::local("data");
     bind.options.insert("o".to_owned(), "bind".to_owned());
     plugin.driver = "rexray".to_owned();
     for (volume, expected) in [
@@ -265,7 +268,8 @@ async fn containers_that_a_killed_daemon_left_paused_are_unpaused() {
 
 #[tokio::test]
 async fn volumes_that_bind_a_host_path_are_reported_even_if_anonymous() {
-    let (engine, anonymous) = (FakeRuntime::default(), "a".repeat(64));
+    let engine = FakeRuntime::default();
+    let anonymous = "a".repeat(64);
     let mut bound = EngineVolume::local(&anonymous);
     let options = [("type", "none"), ("o", "bind"), ("device", "/etc")];
     bound.options = options
@@ -291,7 +295,8 @@ async fn volumes_that_bind_a_host_path_are_reported_even_if_anonymous() {
 async fn all_containers_of_a_task_use_the_volumes_that_its_sandbox_holds() {
     let [node] = nodes();
     let task = TaskId::from_bits(1);
-    let (mut sandbox, mut main) = (container("sandbox"), container("main"));
+    let mut sandbox = container("sandbox");
+    let mut main = container("main");
     sandbox
         .labels
         .insert(LABEL_TASK.to_owned(), task.to_string());

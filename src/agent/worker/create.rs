@@ -38,9 +38,10 @@ impl Worker {
         if !self.volumes_are_ready(&want).await {
             return;
         }
-        let confinement = match want.spec.files().next().is_some() {
-            true => self.shared.runtime.confinement().await,
-            false => Ok(Confinement::default()),
+        let confinement = if want.spec.files().next().is_some() {
+            self.shared.runtime.confinement().await
+        } else {
+            Ok(Confinement::default())
         };
         let confinement = match confinement {
             Ok(confinement) => confinement.in_mode(&want.host_config.userns_mode),

@@ -37,7 +37,7 @@ impl Worker {
                 ObservedState::Present(Phase::Exited { code: 0, .. })
             ) && !matches!(config.want, DesiredPhase::Stopped | DesiredPhase::Removed)
                 && !self.record.has_ended()
-                && self.record.fate.is_none();
+                && self.record.stop_reason.is_none();
         let Some(container) = self.container.clone().filter(|_| is_undecided) else {
             return;
         };

@@ -155,10 +155,12 @@ impl Worker {
 /// Returns the error of a task whose image could not be obtained. It names the image unless the
 /// cause already does.
 fn pull_error(reference: &str, cause: &RuntimeError) -> String {
-    let (name, cause) = (familiar(reference), cause.to_string());
-    match cause.contains(&name) {
-        true => format!("cannot pull image: {cause}"),
-        false => format!("cannot pull image {name}: {cause}"),
+    let name = familiar(reference);
+    let cause = cause.to_string();
+    if cause.contains(&name) {
+        format!("cannot pull image: {cause}")
+    } else {
+        format!("cannot pull image {name}: {cause}")
     }
 }
 

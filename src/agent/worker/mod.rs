@@ -145,7 +145,7 @@ impl Worker {
         }
         let container = newest.map(|newest| newest.id);
         Self {
-            leftovers: listed.into_iter().map(|former| former.id).collect(),
+            leftovers: listed.into_iter().map(|previous| previous.id).collect(),
             observed: match container {
                 Some(_) => ObservedState::Unknown,
                 None => ObservedState::Absent,
@@ -187,9 +187,10 @@ impl Worker {
                 DesiredTask::Assigned(config) => init(config, self.record.stage),
                 DesiredTask::Gone => None,
             };
-            let permit = match wanted.is_strict() {
-                true => *self.permit.borrow_and_update(),
-                false => Permit::Granted,
+            let permit = if wanted.is_strict() {
+                *self.permit.borrow_and_update()
+            } else {
+                Permit::Granted
             };
             let next = step(&StepInput {
                 init,
@@ -265,7 +266,7 @@ impl Worker {
                 )
                 .await;
             }
-            (Step::GiveUp(fate), _) => self.give_up(fate),
+            (Step::GiveUp(stop_reason), _) => self.give_up(stop_reason),
             (Step::Stop, _) => self.stop(config.map(Arc::as_ref)).await,
             (Step::Remove, _) => self.remove().await,
             (Step::Wait(reason), _) => {
@@ -402,8 +403,8 @@ impl Worker {
 
     /// Records why the container is about to be stopped, so that the reason survives an agent
     /// crash.
-    fn give_up(&mut self, fate: &str) {
-        self.record.fate = Some(fate.to_owned());
+    fn give_up(&mut self, stop_reason: &str) {
+        self.record.stop_reason = Some(stop_reason.to_owned());
         self.shared.statuses.put(self.task, &self.record);
         self.shared.statuses.set_dead(self.task, true);
     }

@@ -83,7 +83,7 @@ impl Worker {
             // The container may have been restarted externally, which changes its PID.
             self.shared.statuses.put(self.task, &self.record);
         }
-        let doomed = self.record.has_ended() || self.record.fate.is_some();
+        let doomed = self.record.has_ended() || self.record.stop_reason.is_some();
         if runs || self.record.was_started() {
             self.shared.statuses.set_dead(self.task, !runs || doomed);
         }

@@ -35,7 +35,7 @@ impl Worker {
     /// Lets the connections that are on their way arrive, unless the task is being stopped because
     /// it has failed or is fenced.
     pub(super) async fn drain(&mut self) {
-        if self.record.fate.is_some() {
+        if self.record.stop_reason.is_some() {
             return;
         }
         self.leave_tables().await;

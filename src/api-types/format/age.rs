@@ -47,7 +47,8 @@ pub fn go_duration(length: Nanos) -> String {
         1_000_000..1_000_000_000 => fraction(nanos, 1_000_000, "ms"),
         _ => {
             const MINUTE: u64 = 60_000_000_000;
-            let (minutes, rest) = (nanos / MINUTE, nanos % MINUTE);
+            let minutes = nanos / MINUTE;
+            let rest = nanos % MINUTE;
             let seconds = fraction(rest, 1_000_000_000, "s");
             let seconds = seconds.trim_start_matches('-');
             match (minutes / 60, minutes % 60) {

@@ -13,9 +13,10 @@ pub fn escape_controls(text: &str) -> Cow<'_, str> {
     }
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
-        match is_control(character) {
-            true => escaped.extend(character.escape_default()),
-            false => escaped.push(character),
+        if is_control(character) {
+            escaped.extend(character.escape_default())
+        } else {
+            escaped.push(character)
         }
     }
     Cow::Owned(escaped)

@@ -65,33 +65,33 @@ pub fn unknown() -> String {
 }
 
 /// Formats a number with at most two decimals: `0.25`, `12`.
-pub fn number(figure: Option<f64>) -> String {
-    figure.map_or_else(unknown, |figure| {
-        let text = format!("{figure:.2}");
+pub fn number(value: Option<f64>) -> String {
+    value.map_or_else(unknown, |value| {
+        let text = format!("{value:.2}");
         text.trim_end_matches('0').trim_end_matches('.').to_owned()
     })
 }
 
-pub fn bytes(figure: Option<u64>) -> String {
-    figure.map_or_else(unknown, |it| size(i64::try_from(it).unwrap_or(i64::MAX)))
+pub fn bytes(value: Option<u64>) -> String {
+    value.map_or_else(unknown, |it| size(i64::try_from(it).unwrap_or(i64::MAX)))
 }
 
 /// Formats a byte count with few digits. Nodes store averages with a precision of 0.4%, so more
 /// digits would be meaningless.
-fn rough_bytes(figure: Option<f64>) -> String {
-    figure.map_or_else(unknown, |figure| rough_size(figure.round() as i64))
+fn rough_bytes(value: Option<f64>) -> String {
+    value.map_or_else(unknown, |value| rough_size(value.round() as i64))
 }
 
 /// Returns the mean of the known values.
-pub fn mean(figures: &[Option<f64>]) -> Option<f64> {
-    let known = figures.iter().flatten();
+pub fn mean(metrics: &[Option<f64>]) -> Option<f64> {
+    let known = metrics.iter().flatten();
     let (sum, count) = known.fold((0.0, 0_u32), |(sum, count), it| (sum + it, count + 1));
     (count > 0).then(|| sum / f64::from(count))
 }
 
 /// Returns the maximum of the known values.
-pub fn most(figures: &[Option<f64>]) -> Option<f64> {
-    figures.iter().flatten().copied().reduce(f64::max)
+pub fn most(metrics: &[Option<f64>]) -> Option<f64> {
+    metrics.iter().flatten().copied().reduce(f64::max)
 }
 
 #[cfg(test)]
@@ -108,8 +108,8 @@ mod tests {
 
     #[test]
     fn aggregates_ignore_missing_values() {
-        let figures = [Some(1.0), None, Some(2.0)];
-        assert_eq!((mean(&figures), most(&figures)), (Some(1.5), Some(2.0)));
+        let metrics = [Some(1.0), None, Some(2.0)];
+        assert_eq!((mean(&metrics), most(&metrics)), (Some(1.5), Some(2.0)));
         assert_eq!((mean(&[None]), most(&[])), (None, None));
     }
 }

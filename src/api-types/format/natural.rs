@@ -4,14 +4,16 @@ use std::cmp::Ordering;
 
 /// Compares runs of digits by their value and everything else byte by byte.
 pub fn compare(left: &str, right: &str) -> Ordering {
-    let (mut left, mut right) = (left.as_bytes(), right.as_bytes());
+    let mut left = left.as_bytes();
+    let mut right = right.as_bytes();
     loop {
         match (left, right) {
             ([], []) => return Ordering::Equal,
             ([], _) => return Ordering::Less,
             (_, []) => return Ordering::Greater,
             ([a, ..], [b, ..]) if a.is_ascii_digit() && b.is_ascii_digit() => {
-                let (left_run, right_run) = (digits(left), digits(right));
+                let left_run = digits(left);
+                let right_run = digits(right);
                 let order = left_run
                     .len()
                     .cmp(&right_run.len())

@@ -156,8 +156,8 @@ mod tests {
         };
         assert_eq!(format_explanation(&nothing), "web has no pending tasks\n");
         nothing.scaling = vec!["stays at 3 (2-20)".to_owned()];
-        let told = "web has no pending tasks\nweb is autoscaled:\n  stays at 3 (2-20)\n";
-        assert_eq!(format_explanation(&nothing), told);
+        let expected = "web has no pending tasks\nweb is autoscaled:\n  stays at 3 (2-20)\n";
+        assert_eq!(format_explanation(&nothing), expected);
     }
 
     #[test]

@@ -72,7 +72,8 @@ fn screen(nodes: &[NodeReport]) -> SafeText {
             if number == 0 {
                 safe_writeln!(text, "\nRecent automatic repairs");
             }
-            let (at, drift) = (mended.at, &mended.drift);
+            let at = mended.at;
+            let drift = &mended.drift;
             safe_writeln!(
                 text,
                 "  {}  {}  {}: {}",
@@ -100,15 +101,18 @@ fn encrypting(nodes: &[NodeReport]) -> BTreeMap<&str, Vec<&str>> {
 fn rows(nodes: &[NodeReport]) -> Vec<SafeText> {
     let mut rows = vec![safe_format!("NODE\tPART\tSTATE\tACTION")];
     for node in nodes {
-        let (before, examination) = (rows.len(), &node.examination);
+        let before = rows.len();
+        let examination = &node.examination;
         let new = examination.remaining.iter();
         let new = new.filter(|drift| !examination.found.contains(drift));
         for drift in examination.found.iter().chain(new) {
-            let state = match examination.remaining.contains(drift) {
-                true => "drifted",
-                false => "repaired",
+            let state = if examination.remaining.contains(drift) {
+                "drifted"
+            } else {
+                "repaired"
             };
-            let (part, what) = (&drift.part, &drift.what);
+            let part = &drift.part;
+            let what = &drift.what;
             rows.push(safe_format!(
                 "{}\t{}\t{}\t{}",
                 name(node),
@@ -160,8 +164,8 @@ mod tests {
 
     #[test]
     fn encryption_method_is_shown_where_used() {
-        let said = screen(&nodes());
-        let last = said.lines().last().unwrap();
+        let message = screen(&nodes());
+        let last = message.lines().last().unwrap();
         assert_eq!(last, "Networks are encrypted by the kernel on two");
     }
 
@@ -192,11 +196,11 @@ mod tests {
             {"At": "2026-11-24T10:00:00Z", "Part": "rules", "What": "restore backends"}
         ]}))
         .unwrap();
-        let said = screen(&nodes);
-        let line = said.lines().last().unwrap();
+        let message = screen(&nodes);
+        let line = message.lines().last().unwrap();
         assert!(line.starts_with("  2026-11-24T10:00:00"), "{line}");
         assert!(line.ends_with("two  rules: restore backends"), "{line}");
-        let columns: Vec<&str> = said.lines().nth(3).unwrap().split_whitespace().collect();
+        let columns: Vec<&str> = message.lines().nth(3).unwrap().split_whitespace().collect();
         assert_eq!(columns, ["two", "-", "ok"]);
     }
 }

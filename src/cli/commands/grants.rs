@@ -57,8 +57,9 @@ impl GrantFlags {
 
 /// Formats the ROLE column: the role in the whole cluster, or the role in each namespace.
 pub(super) fn role_text(role: ClientRole, namespaces: &NamespaceRoles) -> String {
-    match namespaces.is_cluster_wide() {
-        true => role.to_string(),
-        false => grants(namespaces),
+    if namespaces.is_cluster_wide() {
+        role.to_string()
+    } else {
+        grants(namespaces)
     }
 }

@@ -159,9 +159,10 @@ fn rows(mut images: Vec<Image>, now: Timestamp) -> Vec<Data> {
     });
     let row = |image: Image| {
         let id = image.id.strip_prefix("sha256:").unwrap_or(&image.id);
-        let name = match image.name.is_empty() {
-            true => "<none>".to_owned(),
-            false => image.name,
+        let name = if image.name.is_empty() {
+            "<none>".to_owned()
+        } else {
+            image.name
         };
         let mut nodes = image.nodes;
         nodes.sort_by(|left, right| natural::compare(left, right));

@@ -106,9 +106,10 @@ pub(super) fn remove_matching<T>(
 ) -> Result<(), Failure> {
     let before = items.len();
     items.retain(|item| !matches(item));
-    match items.len() < before {
-        true => Ok(()),
-        false => Err(not_set(flag, value)),
+    if items.len() < before {
+        Ok(())
+    } else {
+        Err(not_set(flag, value))
     }
 }
 
@@ -199,7 +200,8 @@ async fn get_each<T: Object, Decoded: DeserializeOwned>(
     context: &Context,
     names: &[String],
 ) -> Result<(Vec<Decoded>, Vec<Failure>), Failure> {
-    let (mut found, mut failures) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut failures = Vec::new();
     for name in names {
         let name = context.scope.own(name)?;
         match context.get(&path::<T>(&[&name]), &[]).await {

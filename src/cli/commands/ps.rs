@@ -108,7 +108,8 @@ pub(crate) async fn run(context: &Context, args: &PsArgs) -> Result<(), Failure>
 
 /// Fetches the tasks to list. The daemon applies all filters except `status`.
 async fn tasks(context: &Context, args: &PsArgs) -> Result<Vec<Task>, Failure> {
-    let (mut statuses, mut filters) = (Vec::new(), Vec::new());
+    let mut statuses = Vec::new();
+    let mut filters = Vec::new();
     for (key, value) in &context.scoped_filters(&args.list.filters).await? {
         match key.as_str() {
             "status" => statuses.push(known_status(value)?.to_owned()),
@@ -124,21 +125,25 @@ async fn tasks(context: &Context, args: &PsArgs) -> Result<Vec<Task>, Failure> {
     let all = args.all || filters.iter().any(|(key, _)| key == "desired-state");
     let mut tasks: Vec<Task> = context.list(&["tasks"], &filters).await?;
     task_table::keep_in_scope(context, &mut tasks).await?;
-    tasks.retain(|task| match statuses.is_empty() {
-        true => all || is_current(task),
-        false => statuses.iter().any(|status| has_status(task, status)),
+    tasks.retain(|task| {
+        if statuses.is_empty() {
+            all || is_current(task)
+        } else {
+            statuses.iter().any(|status| has_status(task, status))
+        }
     });
     Ok(tasks)
 }
 
 fn known_status(status: &str) -> Result<&str, Failure> {
     let known = [&ACTIVE[..], &ENDED, &["exited", "restarting"]].concat();
-    match known.contains(&status) {
-        true => Ok(status),
-        false => Err(Failure::usage(format!(
+    if known.contains(&status) {
+        Ok(status)
+    } else {
+        Err(Failure::usage(format!(
             "invalid status {status:?}: expected one of {}",
             known.join(", ")
-        ))),
+        )))
     }
 }
 
@@ -165,7 +170,8 @@ fn is_current(task: &Task) -> bool {
 
 /// Describes a task's state in Docker's words, followed by its error or the reason why it waits.
 fn status(task: &Task, now: Timestamp) -> String {
-    let (state, since) = (word(&task.status.state), task.status.timestamp);
+    let state = word(&task.status.state);
+    let since = task.status.timestamp;
     let container = task.status.container_status.as_ref();
     let summary = match (has_status(task, "exited"), container) {
         (true, Some(container)) => {
@@ -200,7 +206,8 @@ impl Table<'_> {
         let container = &task.spec.container_spec;
         let service = self.services.get(&task.service_id).copied();
         let id = |id: &str| Data::from(if self.whole { id } else { short_id(id) });
-        let (mut image, mut status) = (container.image.as_str(), status(task, self.now));
+        let mut image = container.image.as_str();
+        let mut status = status(task, self.now);
         if !self.whole {
             image = familiar_image(image);
             status = truncate_words(&status, STATUS_WIDTH).into_owned();

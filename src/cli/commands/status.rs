@@ -133,7 +133,9 @@ fn write_alerts(text: &mut SafeText, report: &StatusReport) {
     let mut lines = vec![safe_format!("  SEVERITY\tALERT\tABOUT\tSINCE")];
     lines.extend(report.alerts.iter().map(|alert| {
         let since = age::in_words(report.at - alert.since);
-        let (severity, id, about) = (alert.severity.word(), &alert.id, &alert.about);
+        let severity = alert.severity.word();
+        let id = &alert.id;
+        let about = &alert.about;
         safe_format!("  {}\t{}\t{}\t{}", severity, id, about, since)
     }));
     safe_writeln!(text, "\nAlerts");

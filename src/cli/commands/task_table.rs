@@ -74,9 +74,10 @@ pub(crate) async fn show(
     }
     let filters = filters(&wanted).unwrap_or_default();
     let tasks = tasks(context, &[("filters", &filters)]).await?;
-    let columns = match tasks.iter().any(|task| !task.containers().is_empty()) {
-        true => POD_COLUMNS,
-        false => COLUMNS,
+    let columns = if tasks.iter().any(|task| !task.containers().is_empty()) {
+        POD_COLUMNS
+    } else {
+        COLUMNS
     };
     let names = if args.no_resolve {
         Names::default()
@@ -253,7 +254,8 @@ fn row(task: &Task, name: String, names: &Names, whole: bool, now: Timestamp) ->
 
 /// Names a container, and adds its state unless it is ready. With `whole`, also adds the reason.
 fn container(status: &TaskContainerStatus, whole: bool) -> String {
-    let (name, state) = (&status.name, container_state(status));
+    let name = &status.name;
+    let state = container_state(status);
     match status.reason.as_str() {
         _ if status.ready => name.clone(),
         reason if whole && !reason.is_empty() => format!("{name} [{state}: {reason}]"),

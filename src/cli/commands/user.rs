@@ -142,9 +142,10 @@ async fn update(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
     let change = UserUpdate {
         role,
         namespaces: Some(namespaces).filter(|it| args.cluster_wide || !it.is_cluster_wide()),
-        password: match args.password_prompt || args.password_stdin {
-            true => Some(password(context, args.password_stdin).await?),
-            false => None,
+        password: if args.password_prompt || args.password_stdin {
+            Some(password(context, args.password_stdin).await?)
+        } else {
+            None
         },
     };
     let path = [&PATH[..], &[args.name.as_str(), "update"]].concat();
@@ -176,9 +177,10 @@ async fn password(context: &Context, from_stdin: bool) -> Result<String, Failure
         )
         .next("Use --password-stdin."));
     };
-    match password.is_empty() {
-        true => Err(Failure::usage("the password is empty")),
-        false => Ok(password),
+    if password.is_empty() {
+        Err(Failure::usage("the password is empty"))
+    } else {
+        Ok(password)
     }
 }
 

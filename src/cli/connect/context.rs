@@ -112,7 +112,8 @@ impl Context {
         names: &[String],
         query: &[(&str, &str)],
     ) -> (Vec<T>, Vec<Failure>) {
-        let (mut found, mut failures) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut failures = Vec::new();
         for name in names {
             match self.get(&[kind, name], query).await {
                 Ok(object) => found.push(object),

@@ -35,17 +35,18 @@ pub(crate) fn create(context: &Context, socket: &Path, is_quiet: bool) {
     if is_quiet {
         return;
     }
-    context.say(&match is_usable {
-        true => safe_format!(
+    context.say(&if is_usable {
+        safe_format!(
             "\nTo use the docker command with this cluster, add \"--context {}\", or make that the default:\n\n    \
              docker context use {}",
             NAME,
             NAME
-        ),
-        false => safe_format!(
+        )
+    } else {
+        safe_format!(
             "\nTo use the docker command with this cluster:\n\n    export DOCKER_HOST={}",
             host
-        ),
+        )
     });
     if let Some(user) = stores.iter().find_map(|store| store.0.owner.as_ref()) {
         context.say(&safe_format!(

@@ -34,12 +34,13 @@ impl FromStr for Host {
         let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
         let host = host.trim_matches(['[', ']']);
         let port = port.parse().map_err(|_| wrong())?;
-        match host.is_empty() {
-            true => Err(wrong()),
-            false => Ok(Self::Manager {
+        if host.is_empty() {
+            Err(wrong())
+        } else {
+            Ok(Self::Manager {
                 host: host.to_owned(),
                 port,
-            }),
+            })
         }
     }
 }

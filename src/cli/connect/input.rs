@@ -12,7 +12,8 @@ const SIZE_LIMIT_MIB: u64 = 16;
 
 /// Reads everything. Larger input is an error, and is never truncated.
 pub(crate) fn bytes(source: impl Read) -> io::Result<Vec<u8>> {
-    let (mut bytes, limit) = (Vec::new(), SIZE_LIMIT_MIB << 20);
+    let mut bytes = Vec::new();
+    let limit = SIZE_LIMIT_MIB << 20;
     if source.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
         return Err(io::Error::other(format!(
             "input is larger than {SIZE_LIMIT_MIB} MiB"
@@ -41,7 +42,8 @@ pub(crate) fn env_file(
         .map_err(|error| Failure::error(format!("environment file {file}: {error}")))?;
     let mut entries = Vec::new();
     for line in text_file::env_lines(&text) {
-        let (number, name) = (line.number, line.name);
+        let number = line.number;
+        let name = line.name;
         if let Some(error) = line.error() {
             return Err(Failure::usage(format!(
                 "environment file {file}:{number}: {error}"

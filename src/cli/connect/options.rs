@@ -122,9 +122,10 @@ pub(crate) fn hide_machine_flags_except(used: &'static [&'static str]) -> impl F
     move |argument| {
         let id = argument.get_id();
         let is_machine_flag = flags.get_arguments().any(|flag| flag.get_id() == id);
-        match is_machine_flag && !used.contains(&id.as_str()) {
-            true => argument.hide(true),
-            false => argument,
+        if is_machine_flag && !used.contains(&id.as_str()) {
+            argument.hide(true)
+        } else {
+            argument
         }
     }
 }
@@ -218,9 +219,10 @@ pub(crate) fn daemon_args(global: &Global, flags: DaemonFlags) -> DaemonArgs {
 fn election_timeout(text: &str) -> Result<Nanos, String> {
     let timeout = parse::duration(text).map_err(|error| error.to_string())?;
     let [least, most] = ELECTION_TIMEOUTS;
-    match (least..=most).contains(&timeout) {
-        true => Ok(timeout),
-        false => Err("expected a duration from 150ms to 10s".to_owned()),
+    if (least..=most).contains(&timeout) {
+        Ok(timeout)
+    } else {
+        Err("expected a duration from 150ms to 10s".to_owned())
     }
 }
 

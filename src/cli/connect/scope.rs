@@ -89,18 +89,20 @@ impl Scope {
     /// Returns the full name of an object that the command acts on, which must be in scope.
     pub(crate) fn own(&self, name: &str) -> Result<String, Failure> {
         let name = self.qualify(name);
-        match self.contains(&name) {
-            true => Ok(name),
-            false => Err(self.outside(&name)),
+        if self.contains(&name) {
+            Ok(name)
+        } else {
+            Err(self.outside(&name))
         }
     }
 
     /// Like [`Self::own`], for a stack. A stack may have the name of its namespace.
     pub(crate) fn own_stack(&self, name: &str) -> Result<String, Failure> {
         let name = namespace::qualify_stack(self.name().unwrap_or(DEFAULT), name);
-        match self.contains_stack(&name) {
-            true => Ok(name),
-            false => Err(self.outside(&format!("{name}_"))),
+        if self.contains_stack(&name) {
+            Ok(name)
+        } else {
+            Err(self.outside(&format!("{name}_")))
         }
     }
 
@@ -110,7 +112,8 @@ impl Scope {
 
     fn outside(&self, name: &str) -> Failure {
         let owner = self.0.as_ref().map_or(DEFAULT, |it| it.owner(name));
-        let (name, selected) = (name.trim_end_matches('_'), self.name().unwrap_or(DEFAULT));
+        let name = name.trim_end_matches('_');
+        let selected = self.name().unwrap_or(DEFAULT);
         let message = format!("{name} belongs to namespace {owner}, not to {selected}");
         Failure::new(Exit::NotFound, message).next(format!("Use --namespace {owner}."))
     }
@@ -118,27 +121,30 @@ impl Scope {
     /// Returns the name to display, which is the full name if a shorter one would mean another object.
     pub(crate) fn short<'a>(&self, name: &'a str) -> &'a str {
         let short = namespace::short_name(self.name().unwrap_or(DEFAULT), name);
-        match self.qualify(short) == name {
-            true => short,
-            false => name,
+        if self.qualify(short) == name {
+            short
+        } else {
+            name
         }
     }
 
     /// Like [`Self::short`], for a network.
     pub(crate) fn short_network<'a>(&self, name: &'a str) -> &'a str {
         let short = self.short(name);
-        match self.is_common_network(short) {
-            true => name,
-            false => short,
+        if self.is_common_network(short) {
+            name
+        } else {
+            short
         }
     }
 
     /// Like [`Self::short`], for a stack.
     pub(crate) fn short_stack<'a>(&self, name: &'a str) -> &'a str {
         let short = self.short(name);
-        match self.contains_stack(short) {
-            true => name,
-            false => short,
+        if self.contains_stack(short) {
+            name
+        } else {
+            short
         }
     }
 
@@ -300,7 +306,8 @@ mod tests {
 
     #[test]
     fn a_name_never_leads_into_another_namespace() {
-        let (team, default) = (Scope::example("team"), Scope::example("default"));
+        let team = Scope::example("team");
+        let default = Scope::example("default");
         assert_eq!(team.own("web").unwrap(), "team_web");
         assert_eq!(team.own("team_web").unwrap(), "team_web");
         assert_eq!(team.own("other_web").unwrap(), "team_other_web");
@@ -313,7 +320,8 @@ mod tests {
 
     #[test]
     fn a_stack_belongs_where_its_services_do() {
-        let (team, default) = (Scope::example("team"), Scope::example("default"));
+        let team = Scope::example("team");
+        let default = Scope::example("default");
         assert_eq!(team.own_stack("shop").unwrap(), "team_shop");
         assert_eq!(team.own_stack("team").unwrap(), "team");
         assert_eq!(team.own_stack("other").unwrap(), "team_other");

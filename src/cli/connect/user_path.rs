@@ -52,7 +52,8 @@ impl UserPath {
         let Some(owner) = &self.owner else {
             return work();
         };
-        let (gid, uid) = (setfsgid(owner.gid), setfsuid(owner.uid));
+        let gid = setfsgid(owner.gid);
+        let uid = setfsuid(owner.uid);
         let result = work();
         setfsuid(uid);
         setfsgid(gid);

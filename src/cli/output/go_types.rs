@@ -330,10 +330,8 @@ fn duration(nanos: i64) -> Value {
         1_000..1_000_000 => format!("{}µs", fraction(1e3)),
         1_000_000..1_000_000_000 => format!("{}ms", fraction(1e6)),
         length => {
-            let (minutes, rest) = (
-                length / 60_000_000_000,
-                (length % 60_000_000_000).cast_signed(),
-            );
+            let minutes = length / 60_000_000_000;
+            let rest = (length % 60_000_000_000).cast_signed();
             let sign = if nanos < 0 { "-" } else { "" };
             match (minutes / 60, minutes % 60) {
                 (0, 0) => format!("{sign}{}", Nanos(rest)),

@@ -49,9 +49,10 @@ impl Template {
     }
 
     fn prepare<'a>(&self, data: &'a Data) -> Cow<'a, Data> {
-        match self.escapes_data {
-            true => Cow::Owned(data.escaped()),
-            false => Cow::Borrowed(data),
+        if self.escapes_data {
+            Cow::Owned(data.escaped())
+        } else {
+            Cow::Borrowed(data)
         }
     }
 

@@ -105,11 +105,13 @@ pub(super) fn snapshot(
                     (None, node) => node.map(|node| node.to_string()).unwrap_or_default(),
                 },
                 desired: word(&task.desired_state),
-                state: match is_on_live_node(task) {
+                state: if !is_on_live_node(task) {
+                    "pending".to_owned()
+                } else if is_unready(task) {
                     // A task that is no longer ready has not reached the goal.
-                    true if is_unready(task) => "starting".to_owned(),
-                    true => word(&task.status.state),
-                    false => "pending".to_owned(),
+                    "starting".to_owned()
+                } else {
+                    word(&task.status.state)
                 },
                 error: trouble(task).to_owned(),
             })

@@ -81,12 +81,12 @@ mod tests {
     fn changes_use_docker_wording() {
         let made = line(DeployMode::Apply, Verb::Create, "network s_default", "");
         assert_eq!(made, "Creating network s_default\n");
-        let told = line(
+        let text = line(
             DeployMode::DryRun,
             Verb::Update,
             "service s_web",
             "image a to b",
         );
-        assert_eq!(told, "~ service s_web: image a to b\n");
+        assert_eq!(text, "~ service s_web: image a to b\n");
     }
 }

@@ -182,7 +182,8 @@ async fn renew(
     listed: ListedFile,
     journal: &mut ChangeLog<'_>,
 ) -> Result<FileRef, DeployError> {
-    let (mut id, name) = (listed.id, listed.spec.name);
+    let mut id = listed.id;
+    let name = listed.spec.name;
     let is_same = match kind {
         Kind::Config => file.data.as_ref() == Some(&listed.spec.data),
         // A secret's content cannot be read back, so it is compared by submitting it as an update,
@@ -255,7 +256,8 @@ pub(super) fn resolve_all(
 }
 
 fn resolve_references(references: &mut [Value], kind: Kind, placed: &BTreeMap<String, FileRef>) {
-    let (name, id) = (format!("{}Name", kind.word()), format!("{}ID", kind.word()));
+    let name = format!("{}Name", kind.word());
+    let id = format!("{}ID", kind.word());
     for reference in references {
         if let Some(object) = reference[&name].as_str().and_then(|name| placed.get(name)) {
             reference[&id] = json!(object.id);

@@ -112,7 +112,8 @@ pub(super) async fn ensure<S: NamedSpec>(
     journal: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
     for spec in desired {
-        let (kind, name) = (S::KIND.path(), spec.name());
+        let kind = S::KIND.path();
+        let name = spec.name();
         let (verb, detail, target) = match deployed.iter().find(|it| it.spec.name() == name) {
             None => (
                 Verb::Create,
@@ -240,7 +241,8 @@ mod tests {
             policy("changed", Some(Vec::new())),
             policy("new", None),
         ];
-        let (client, lines) = (Client::new(Path::new("/nonexistent"), ""), Lines::default());
+        let client = Client::new(Path::new("/nonexistent"), "");
+        let lines = Lines::default();
         let mut journal = ChangeLog::new(&lines, DeployMode::DryRun, false);
         let restored =
             futures::FutureExt::now_or_never(restore(&client, &desired, &now, &mut journal));

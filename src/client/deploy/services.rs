@@ -241,7 +241,8 @@ fn is_converged(service: &Service) -> bool {
 
 /// Summarizes the differences between two specs.
 fn summarize_changes(old: &ServiceSpec, new: &ServiceSpec) -> String {
-    let (mut old, new) = (filled(old), filled(new));
+    let mut old = filled(old);
+    let new = filled(new);
     // The label duplicates the image, so do not report it as a separate change.
     if let Some(image) = new.labels.get(IMAGE) {
         old.labels.insert(IMAGE.to_owned(), image.clone());
@@ -278,10 +279,8 @@ fn comparable(
     }
     // Docker's client appends the digest to the image name. If the deployed image differs only by
     // that digest, keep the digest and the platforms.
-    let (old_image, image) = (
-        &old.task_template.container_spec.image,
-        &mut new.task_template.container_spec.image,
-    );
+    let old_image = &old.task_template.container_spec.image;
+    let image = &mut new.task_template.container_spec.image;
     if is_pinned_form(old_image, image) {
         image.clone_from(old_image);
         let platforms = |spec: &ServiceSpec| spec.task_template.placement().platforms;

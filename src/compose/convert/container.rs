@@ -101,7 +101,8 @@ fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
         let path = file.text("path").unwrap_or_default();
         let required = file.truth("required").unwrap_or(true);
         let is_raw = file.word("format", &[("raw", true)]).unwrap_or(false);
-        let (place, at) = (file.place().clone(), file.at().to_owned());
+        let place = file.place().clone();
+        let at = file.at().to_owned();
         let bytes = if required {
             scope.file_set.file(&path, &place, &at, scope.findings)
         } else {
@@ -133,7 +134,8 @@ fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
 
 fn labels(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Labels {
     let mut labels = Labels::new();
-    let (place, at) = (fields.place().clone(), fields.at().to_owned());
+    let place = fields.place().clone();
+    let at = fields.at().to_owned();
     for file in fields.texts("label_file") {
         let bytes = scope.file_set.file(&file, &place, &at, scope.findings);
         dotenv::read(

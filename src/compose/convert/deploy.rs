@@ -169,7 +169,10 @@ pub(super) fn resources(
     resources: Option<&mut Fields<'_>>,
 ) -> ResourceRequirements {
     let pids = "a number of processes";
-    let (mut cpus, mut memory, mut max_pids, mut reserved) = (None, None, None, None);
+    let mut cpus = None;
+    let mut memory = None;
+    let mut max_pids = None;
+    let mut reserved = None;
     let mut reservations = Resources::default();
     if let Some(resources) = resources {
         if let Some(mut fields) = resources.inner("limits") {

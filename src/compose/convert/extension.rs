@@ -194,7 +194,8 @@ pub(super) fn cycle<'a>(services: impl Iterator<Item = &'a ServiceSpec>) -> Opti
         })
         .collect();
     // A depth-first search without recursion, because a chain may be as long as the file.
-    let (mut done, mut on_stack) = (BTreeSet::new(), BTreeSet::new());
+    let mut done = BTreeSet::new();
+    let mut on_stack = BTreeSet::new();
     for (start, others) in &waits {
         let mut stack = vec![(*start, others.iter())];
         on_stack.insert(*start);

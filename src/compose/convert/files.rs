@@ -9,7 +9,8 @@ use crate::node;
 
 /// One entry of the top-level `secrets` or `configs`.
 pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) -> StackFile {
-    let (at, place) = (fields.at().to_owned(), fields.place().clone());
+    let at = fields.at().to_owned();
+    let place = fields.place().clone();
     let external = fields.truth("external").unwrap_or(false);
     let own_name = fields.text("name");
     let mut sources = Vec::new();
@@ -73,7 +74,8 @@ pub(super) fn references(scope: &Scope<'_>, kind: Kind, service: &mut Fields<'_>
     for mut fields in service.maps(key) {
         let source = fields.text("source").unwrap_or_default();
         let target = fields.text("target").unwrap_or_else(|| source.clone());
-        let (uid, gid) = (fields.text("uid"), fields.text("gid"));
+        let uid = fields.text("uid");
+        let gid = fields.text("gid");
         let mode = file_mode(&mut fields);
         match known.get(&source) {
             Some(file) => references.push(json!({

@@ -65,7 +65,8 @@ fn namespace(service: &mut Fields<'_>, key: &'static str) -> String {
 
 /// Replaces the path of a seccomp profile with its content, which the engine expects.
 fn security_options(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<String> {
-    let (place, at) = (service.place().clone(), service.at().to_owned());
+    let place = service.place().clone();
+    let at = service.at().to_owned();
     let options = service.texts("security_opt").into_iter();
     let given = options.filter_map(|option| {
         let Some(path) = parse::seccomp_file(&option) else {

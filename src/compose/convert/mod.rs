@@ -240,7 +240,8 @@ pub(crate) fn convert(
         let message = format!("dependency cycle between services: {}", cycle.join(", "));
         findings.error(&place, "services", message);
     }
-    let (mut selector_services, mut network_policies) = (Vec::new(), Vec::new());
+    let mut selector_services = Vec::new();
+    let mut network_policies = Vec::new();
     // Only read if present, so that the key is not listed among the expected ones of a Compose file.
     if top.peek("x-swarmr").is_some()
         && let Some(mut own) = top.inner("x-swarmr")

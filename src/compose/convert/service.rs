@@ -42,7 +42,8 @@ const HARMLESS: [&str; 5] = ["attach", "build", "container_name", "develop", "ex
 
 /// Consumes the `HARMLESS` keys of all services, and reports them in a single warning.
 pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], findings: &Findings) {
-    let (mut keys, mut first) = (BTreeSet::new(), None);
+    let mut keys = BTreeSet::new();
+    let mut first = None;
     for (_, fields) in services {
         // Leave `build` in a service without an image, so that the service gets a specific error
         // later.

@@ -77,7 +77,8 @@ fn in_start_order<'a>(
         Vec::from_iter(awaited.filter_map(|it| indexes.get(it.service.as_str()).copied()))
     };
     // A depth-first search without recursion, which numbers a member after its dependencies.
-    let (mut ranks, mut seen) = (BTreeMap::new(), BTreeSet::new());
+    let mut ranks = BTreeMap::new();
+    let mut seen = BTreeSet::new();
     let mut visit = |starts: Vec<usize>| {
         let mut stack = Vec::from_iter(starts.into_iter().rev().map(|index| (index, false)));
         while let Some((index, is_expanded)) = stack.pop() {
@@ -136,7 +137,8 @@ fn check_order(
     role: ContainerRole,
     late: &BTreeSet<String>,
 ) {
-    let (main, is_peer) = (&owner.name, role == ContainerRole::Peer);
+    let main = &owner.name;
+    let is_peer = role == ContainerRole::Peer;
     if is_peer && !late.contains(&member.spec.name) {
         member.fields.error(format!(
             "x-swarmr.role: a peer starts together with {main}, but must start before it because of depends_on: remove one of them"
@@ -168,7 +170,9 @@ fn check_task_settings(owner: &Converted<'_>, member: &Converted<'_>, role: Cont
     ) -> bool {
         !is_default(&get(member)) && get(member) != get(owner)
     }
-    let (main, ours, theirs) = (&owner.name, &owner.spec, &member.spec);
+    let main = &owner.name;
+    let ours = &owner.spec;
+    let theirs = &member.spec;
     let is_single = |spec: &ServiceSpec| spec.replicas() == Some(1);
     let placement = |spec: &ServiceSpec| Placement {
         constraints: Vec::new(),
@@ -248,7 +252,8 @@ fn check_task_settings(owner: &Converted<'_>, member: &Converted<'_>, role: Cont
 
 /// Adds the settings of a member that can be combined with its owner's.
 fn add_task_settings(owner: &mut Converted<'_>, member: &Converted<'_>) {
-    let (spec, theirs) = (&mut owner.spec, &member.spec);
+    let spec = &mut owner.spec;
+    let theirs = &member.spec;
     for (key, value) in theirs.labels.iter().filter(|(key, _)| *key != IMAGE) {
         if spec
             .labels
@@ -351,7 +356,8 @@ fn share_volumes(
             };
             scratch.add_to(volumes, options);
         } else {
-            let (target, files) = (mount.target, volume.files.clone());
+            let target = mount.target;
+            let files = volume.files.clone();
             ConfigDirectory { target, files }.add_to(volumes, options);
         }
     }

@@ -60,7 +60,8 @@ pub(super) fn add(spec: &mut ServiceSpec, service: &mut Fields<'_>) {
 fn tmpfs(text: &str) -> Result<Tmpfs, String> {
     let (target, written) = text.split_once(':').unwrap_or((text, ""));
     let mut options = Map::new();
-    let (mut read_only, mut needs_engine) = (false, false);
+    let mut read_only = false;
+    let mut needs_engine = false;
     for option in written.split(',').filter(|option| !option.is_empty()) {
         match option.split_once('=') {
             Some(("size", size)) if is_percentage(size) => needs_engine = true,

@@ -80,10 +80,12 @@ pub(crate) fn normalize(
 }
 
 fn service(service: &mut Node, at: &str, context: &mut Context<'_>) {
-    let (folder, findings) = (context.folder, context.findings);
+    let folder = context.folder;
+    let findings = context.findings;
     for entry in service.as_map_mut().into_iter().flatten() {
         let at = path(at, &entry.key);
-        let (key, node) = (entry.key.as_str(), &mut entry.node);
+        let key = entry.key.as_str();
+        let node = &mut entry.node;
         if ["env_file", "label_file"].contains(&key) {
             one_to_list(node);
         }

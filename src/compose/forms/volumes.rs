@@ -96,7 +96,8 @@ fn short(
     }
     entries.push(entry("target", target));
     // If options conflict, the last one wins.
-    let (mut read_only, mut settings) = (false, None);
+    let mut read_only = false;
+    let mut settings = None;
     for option in options.split(',').filter(|option| !option.is_empty()) {
         let is_propagation = PROPAGATIONS.contains(&option);
         match option {

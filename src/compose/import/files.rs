@@ -6,7 +6,7 @@ use super::plan::{EXISTS, ImportAction, ImportOptions, Item, Kind, Note};
 use super::swarm::{File, Swarm};
 
 pub(super) fn configs(old: &Swarm, here: &Swarm) -> Vec<Item> {
-    let fate = |config: &File| match find(&here.configs, config) {
+    let action = |config: &File| match find(&here.configs, config) {
         Some(existing) if existing.spec.data == config.spec.data => {
             ImportAction::Stays(EXISTS.to_owned())
         }
@@ -18,7 +18,7 @@ pub(super) fn configs(old: &Swarm, here: &Swarm) -> Vec<Item> {
     let item = |config: &File| Item {
         kind: Kind::Config,
         name: config.spec.name.clone(),
-        fate: fate(config),
+        fate: action(config),
         notes: Vec::new(),
     };
     sorted(&old.configs).into_iter().map(item).collect()

@@ -48,7 +48,8 @@ fn fate(node: &Node, here: &Swarm, notes: &mut Vec<Note>) -> ImportAction {
             "the cluster has no node with that name yet: join it and import again".to_owned(),
         );
     };
-    let (old, now) = (&node.spec.labels, &existing.spec.labels);
+    let old = &node.spec.labels;
+    let now = &existing.spec.labels;
     let others = old
         .iter()
         .filter(|(key, value)| now.get(*key).is_some_and(|it| it != *value));

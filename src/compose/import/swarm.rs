@@ -226,9 +226,12 @@ impl Swarm {
         let is_usual = |addr: &str| !matches!(addr, "" | "0.0.0.0" | "127.0.0.1" | "::" | "::1");
         self.nodes.iter().any(|node| {
             let mut others = other.nodes.iter();
-            others.any(|it| match is_usual(&node.status.addr) {
-                true => it.status.addr == node.status.addr,
-                false => it.description.hostname == node.description.hostname,
+            others.any(|it| {
+                if is_usual(&node.status.addr) {
+                    it.status.addr == node.status.addr
+                } else {
+                    it.description.hostname == node.description.hostname
+                }
             })
         })
     }

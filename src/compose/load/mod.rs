@@ -270,7 +270,8 @@ impl<'a> Loader<'a> {
                 let Some(name) = entry.node.get("environment").and_then(Node::as_text) else {
                     continue;
                 };
-                let (mut contents, at) = (self.contents.borrow_mut(), path(section, &entry.key));
+                let mut contents = self.contents.borrow_mut();
+                let at = path(section, &entry.key);
                 match variables.get(name) {
                     Some(value) if self.charge(value.len(), &entry.place) => {
                         contents.insert(at, value.to_owned())

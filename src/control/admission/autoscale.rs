@@ -53,13 +53,13 @@ fn apply_labels(spec: &mut ServiceSpec, stored: &ServiceSpec) -> Result<(), Admi
 pub fn replica_notice(service: &Service, spec: &ServiceSpec, read: u64) -> Option<String> {
     let bounds = spec.autoscale()?.widest();
     let asked = service.newly_asked(spec, read)?;
-    let (name, from) = (&spec.name, bounds.nearest(asked));
-    Some(match from == asked {
-        true => format!("{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}"),
-        false => {
-            format!(
-                "{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}, not {asked}"
-            )
-        }
+    let name = &spec.name;
+    let from = bounds.nearest(asked);
+    Some(if from == asked {
+        format!("{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}")
+    } else {
+        format!(
+            "{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}, not {asked}"
+        )
     })
 }

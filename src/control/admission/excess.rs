@@ -23,10 +23,8 @@ impl Excess {
         stored: Option<&T>,
         bytes_max: u64,
     ) {
-        let (old, new) = (
-            stored.map(JsonSize::of).unwrap_or_default(),
-            JsonSize::of(new),
-        );
+        let old = stored.map(JsonSize::of).unwrap_or_default();
+        let new = JsonSize::of(new);
         let pair = |of: fn(JsonSize) -> usize| (of(old) as u64, of(new) as u64);
         self.bytes(
             field,
@@ -72,9 +70,10 @@ impl Excess {
         (limit, of): (u64, &str),
         fix: &str,
     ) {
-        let allowed = match old > limit {
-            true => old + OVERSIZE_GROWTH_BYTES,
-            false => limit,
+        let allowed = if old > limit {
+            old + OVERSIZE_GROWTH_BYTES
+        } else {
+            limit
         };
         if new > allowed {
             let limit = match limit >> 20 {

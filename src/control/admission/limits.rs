@@ -180,10 +180,12 @@ pub fn check(op: &Op, state: &State, limits: &ClusterLimits) -> Result<(), Admis
             let count = (state.selector_services().count(), limits.selector_services);
             let words = ("selector service", "selector services");
             check_object(words, (&**spec, stored), count)?;
-            let (old, new) = (stored.map_or(0, |it| it.routes.len()), spec.routes.len());
-            match new > old {
-                true => check_more_routes((new - old) as u64, state, limits),
-                false => Ok(()),
+            let old = stored.map_or(0, |it| it.routes.len());
+            let new = spec.routes.len();
+            if new > old {
+                check_more_routes((new - old) as u64, state, limits)
+            } else {
+                Ok(())
             }
         }
         Op::WriteDocuments(write) => write.changes.iter().try_for_each(check_document),
@@ -265,9 +267,11 @@ fn check_totals(
     state: &State,
     limits: &ClusterLimits,
 ) -> Result<(), AdmissionError> {
-    let (old, new) = (state.footprint(id), Footprint::of(spec));
+    let old = state.footprint(id);
+    let new = Footprint::of(spec);
     let before = state.total_footprint();
-    let (after, nodes) = (before.replacing(old, new), state.nodes().len());
+    let after = before.replacing(old, new);
+    let nodes = state.nodes().len();
     let mut excess = Excess::default();
     excess.count(
         "Mode",
@@ -383,11 +387,11 @@ fn check_document(change: &DocumentChange) -> Result<(), AdmissionError> {
 /// Checks a new secret or config, or a new version of `former`.
 fn check_new_file<S: FileSpec>(
     spec: &S,
-    former: Option<&S>,
+    previous: Option<&S>,
     state: &State,
     limits: &ClusterLimits,
 ) -> Result<(), AdmissionError> {
-    check_labels(spec, former)?;
+    check_labels(spec, previous)?;
     let limit = (limits.files, "secrets and configs per cluster");
     check_one_more(S::KIND.word(), state.file_count(), limit)?;
     let before = state.file_bytes() as u64;
@@ -454,10 +458,11 @@ fn check_one_more(
     count: usize,
     (limit, unit): (u64, &str),
 ) -> Result<(), AdmissionError> {
-    match (count as u64) < limit {
-        true => Ok(()),
-        false => Err(AdmissionError::Refused(format!(
+    if (count as u64) < limit {
+        Ok(())
+    } else {
+        Err(AdmissionError::Refused(format!(
             "cannot create the {kind}: the limit is {limit} {unit}; remove some that are no longer used"
-        ))),
+        )))
     }
 }

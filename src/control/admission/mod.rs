@@ -48,9 +48,10 @@ fn list(problems: &[Problem]) -> String {
 
 /// Fails unless `problems` is empty.
 fn require_none(kind: &'static str, problems: Vec<Problem>) -> Result<(), AdmissionError> {
-    match problems.is_empty() {
-        true => Ok(()),
-        false => Err(AdmissionError::Invalid { kind, problems }),
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(AdmissionError::Invalid { kind, problems })
     }
 }
 

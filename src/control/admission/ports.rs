@@ -15,7 +15,7 @@ pub fn check_reserved(spec: &ServiceSpec, state: &State) -> Result<(), Admission
     let ports = spec.ports().iter().enumerate();
     let taken = ports.filter_map(|(place, port)| {
         let field = || format!("EndpointSpec.Ports[{place}].PublishedPort");
-        reserved(field, (port.published_port, port.protocol), state)
+        reserved(field, port.published_port, port.protocol, state)
     });
     let problems: Vec<Problem> = taken.collect();
     require_none("service", problems)
@@ -29,7 +29,7 @@ pub(super) fn check_selector_service(
     let ports = spec.ports.iter().enumerate();
     let taken = ports.filter_map(|(place, port)| {
         let field = || format!("Ports[{place}].Published");
-        reserved(field, (port.published?, port.protocol), state)
+        reserved(field, port.published?, port.protocol, state)
     });
     require_none("selector service", taken.collect())
 }
@@ -37,7 +37,8 @@ pub(super) fn check_selector_service(
 /// Returns the problem of a field that publishes a reserved port.
 fn reserved(
     field: impl FnOnce() -> String,
-    (number, protocol): (u16, Protocol),
+    number: u16,
+    protocol: Protocol,
     state: &State,
 ) -> Option<Problem> {
     let purpose = state.reserved_port(protocol, number)?;

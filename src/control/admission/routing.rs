@@ -85,7 +85,7 @@ pub fn check_service(
     state: &State,
 ) -> Result<(), AdmissionError> {
     let stored = stored.map(ServiceSpec::routes).unwrap_or_default();
-    check_routes("service", (spec.routes(), stored), state)
+    check_routes("service", spec.routes(), stored, state)
 }
 
 /// Like [`check_service`], for a selector service.
@@ -95,18 +95,20 @@ pub(super) fn check_selector_service(
 ) -> Result<(), AdmissionError> {
     let stored = state.selector_service(&spec.name);
     let stored = stored.map(|it| it.spec.routes.clone()).unwrap_or_default();
-    check_routes("selector service", (spec.routes.clone(), stored), state)
+    check_routes("selector service", spec.routes.clone(), stored, state)
 }
 
 fn check_routes(
     kind: &'static str,
-    (routes, stored): (Vec<HttpRoute>, Vec<HttpRoute>),
+    routes: Vec<HttpRoute>,
+    stored: Vec<HttpRoute>,
     state: &State,
 ) -> Result<(), AdmissionError> {
     if let Some(cluster) = state.cluster().filter(|_| !routes.is_empty()) {
         check_ports(&cluster.spec)?;
     }
-    let (new, old) = (secrets(routes), secrets(stored));
+    let new = secrets(routes);
+    let old = secrets(stored);
     let problems = new.difference(&old);
     let problems = problems.filter_map(|(name, purpose)| {
         purpose.check(name, state.route_secret(name)?, state.clock())
@@ -166,9 +168,10 @@ pub fn check_settings(spec: &ClusterSpec) -> Result<(), AdmissionError> {
 /// Checks new cluster settings.
 pub(super) fn check_cluster(spec: &ClusterSpec, state: &State) -> Result<(), AdmissionError> {
     check_settings(spec)?;
-    match state.has_routes() {
-        true => check_ports(spec),
-        false => Ok(()),
+    if state.has_routes() {
+        check_ports(spec)
+    } else {
+        Ok(())
     }
 }
 

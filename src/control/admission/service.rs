@@ -41,9 +41,9 @@ pub fn resolve_networks(spec: &mut ServiceSpec, state: &State) -> Result<(), Adm
 /// Converts a spec to the canonical form in which it is stored and returned.
 pub fn normalise(spec: &mut ServiceSpec) {
     let template = &mut spec.task_template;
-    let former: Vec<NetworkAttachmentConfig> = std::mem::take(&mut spec.networks);
+    let previous: Vec<NetworkAttachmentConfig> = std::mem::take(&mut spec.networks);
     if template.networks.is_empty() {
-        template.networks = former;
+        template.networks = previous;
     }
     let isolation = &mut template.container_spec.isolation;
     if isolation.as_deref().is_none_or(str::is_empty) {
@@ -68,8 +68,10 @@ pub fn normalise(spec: &mut ServiceSpec) {
             replicated.replicas.get_or_insert(1);
         }
         Mode::ReplicatedJob(job) => {
-            let (most, total) = (job.max_concurrent(), job.total_completions());
-            (job.max_concurrent, job.total_completions) = (Some(most), Some(total));
+            let most = job.max_concurrent();
+            let total = job.total_completions();
+            job.max_concurrent = Some(most);
+            job.total_completions = Some(total);
         }
         Mode::Global(_) | Mode::GlobalJob(_) => {}
     }

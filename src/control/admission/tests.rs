@@ -24,10 +24,10 @@ fn check(op: &Op, state: &State) -> Result<(), String> {
 }
 
 fn renew(state: &State, name: &str, value: &str) -> Op {
-    let former = state.find_secret(name).unwrap();
+    let previous = state.find_secret(name).unwrap();
     Op::RenewSecret {
-        former: former.id,
-        version: former.meta.version,
+        former: previous.id,
+        version: previous.meta.version,
         id: SecretId::from_bits(999),
         spec: secret(name, value),
     }
@@ -148,10 +148,10 @@ fn a_new_version_of_a_secret_must_suit_its_routes() {
 fn a_renewal_under_another_name_reveals_nothing_about_that_secret() {
     let mut state = with_secrets();
     set_routes(&mut state, &["a.test=80,tls=secret:tls"]);
-    let former = state.find_secret("plain").unwrap();
+    let previous = state.find_secret("plain").unwrap();
     let renamed = Op::RenewSecret {
-        former: former.id,
-        version: former.meta.version,
+        former: previous.id,
+        version: previous.meta.version,
         id: SecretId::from_bits(999),
         spec: secret("tls", "no certificate"),
     };
@@ -213,7 +213,8 @@ fn routes_and_the_remote_api_cannot_share_a_port() {
         }
         op
     };
-    let (mut routed, mut other) = (cluster(), cluster());
+    let mut routed = cluster();
+    let mut other = cluster();
     set_routes(&mut routed, &["a.test=80"]);
     let error = check(&move_api(&routed), &routed).unwrap_err();
     assert!(error.contains("cannot both use port 443"), "{error}");
@@ -256,13 +257,11 @@ fn routes_and_their_backends_are_limited_per_cluster() {
 
 #[test]
 fn users_are_limited_per_cluster() {
-    let (mut state, limits) = (
-        cluster(),
-        ClusterLimits {
-            users: 1,
-            ..CLUSTER
-        },
-    );
+    let mut state = cluster();
+    let limits = ClusterLimits {
+        users: 1,
+        ..CLUSTER
+    };
     let create = |name: &str| Op::CreateUser {
         name: name.to_owned(),
         role: ClientRole::Viewer,

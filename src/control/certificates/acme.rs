@@ -178,7 +178,8 @@ impl Client<'_> {
     /// the ID of an account that the server no longer knows.
     async fn account(&self, lost: Option<&str>) -> Result<Account, Stop> {
         let _guard = self.job.account_lock.lock().await;
-        let (directory, email) = (self.routing.acme_directory(), &self.routing.acme_email);
+        let directory = self.routing.acme_directory();
+        let email = &self.routing.acme_email;
         let contact = email.as_ref().map(|email| format!("mailto:{email}"));
         let contact: Vec<&str> = contact.as_deref().into_iter().collect();
         let builder = || Account::builder_with_http(Box::new(self.http.clone()));

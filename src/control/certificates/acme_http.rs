@@ -69,15 +69,16 @@ impl AcmeHttp {
             .get(CONTENT_TYPE)
             .and_then(|it| it.to_str().ok());
         let is_problem = is_post && kind.is_some_and(|it| it.contains("json"));
-        match parts.status.is_success() || is_problem {
-            true => Ok(BytesResponse {
+        if parts.status.is_success() || is_problem {
+            Ok(BytesResponse {
                 parts,
                 body: Box::new(body),
-            }),
-            false => Err(format!(
+            })
+        } else {
+            Err(format!(
                 "the ACME server {server} returned {}",
                 parts.status
-            )),
+            ))
         }
     }
 }

@@ -57,23 +57,23 @@ struct Issuer {
 impl Issuer {
     async fn run(mut self) {
         let mut states = self.control.watch_state();
-        let mut former: Option<Arc<State>> = None;
+        let mut previous: Option<Arc<State>> = None;
         loop {
             let state = states.borrow_and_update().clone();
             if !has_work(&state) {
                 self.jobs.clear();
-                former = None;
+                previous = None;
                 drop(state);
                 if states.wait_for(|state| has_work(state)).await.is_err() {
                     return;
                 }
                 continue;
             }
-            if former.is_none_or(|former| routes_may_differ(&former, &state)) {
+            if previous.is_none_or(|previous| routes_may_differ(&previous, &state)) {
                 self.wanted = schedule::wanted(&state);
             }
             let pause = self.pass(&state).await;
-            former = Some(state);
+            previous = Some(state);
             sleep(PASS_INTERVAL).await;
             tokio::select! {
                 changed = states.changed() => if changed.is_err() { return },
@@ -134,7 +134,8 @@ impl Issuer {
             return;
         }
         for job in jobs {
-            let (host, provider) = (job.host.clone(), job.provider.clone());
+            let host = job.host.clone();
+            let provider = job.provider.clone();
             let task = AbortOnDropHandle::new(tokio::spawn(job.run()));
             self.jobs.insert(host, (provider, task));
         }
@@ -159,11 +160,11 @@ fn has_work(state: &State) -> bool {
 }
 
 /// Most changes concern only tasks, and reading all routes again for each would be expensive.
-fn routes_may_differ(former: &State, state: &State) -> bool {
+fn routes_may_differ(previous: &State, state: &State) -> bool {
     let version = |state: &State| {
         state
             .cluster()
             .map(|it| (it.id, it.meta.version, state.level()))
     };
-    version(former) != version(state) || state.changed_services(former).next().is_some()
+    version(previous) != version(state) || state.changed_services(previous).next().is_some()
 }

@@ -50,7 +50,8 @@ impl From<String> for Stop {
 
 impl Job {
     pub(super) async fn run(self) {
-        let (host, source) = (self.host.clone(), self.provider.source.clone());
+        let host = self.host.clone();
+        let source = self.provider.source.clone();
         let before = self.control.local_state();
         match self.issue().await {
             Ok(certificate) => {
@@ -68,7 +69,8 @@ impl Job {
                 message,
                 retry_after,
             }) => {
-                let (state, now) = (self.control.local_state(), self.now());
+                let state = self.control.local_state();
+                let now = self.now();
                 if !self.is_due(&state) {
                     return;
                 }
@@ -76,7 +78,8 @@ impl Job {
                 let failure = self
                     .provider
                     .next_failure(&state, &host, &message, retry_after, now);
-                let (error, retry_at) = (&failure.message, failure.retry_at);
+                let error = &failure.message;
+                let retry_at = failure.retry_at;
                 tracing::warn!(host, %source, error, %retry_at, "cannot issue a certificate");
                 let change = CertificateChange::Failed {
                     host,

@@ -46,7 +46,8 @@ impl Provider {
     }
 
     fn with_settings(routing: &Routing, source: &CertificateSource) -> Self {
-        let (mut issuer, mut settings) = (String::new(), String::new());
+        let mut issuer = String::new();
+        let mut settings = String::new();
         if *source == CertificateSource::Acme {
             issuer.push_str(routing.acme_directory());
             let mut digest = Sha256::new();
@@ -124,9 +125,10 @@ impl Provider {
         let first = self.issued(state, host).map_or(FIRST_DELAY, |it| {
             Nanos(Validity::of(it).lifetime().0 / 20).clamp(Nanos::from_secs(1), FIRST_DELAY)
         });
-        let delay = match earlier < LATE_DELAY.0 {
-            true => Nanos(first.0.saturating_mul(4_i64.saturating_pow(earlier))).min(DELAY_MAX),
-            false => LATE_DELAY.1,
+        let delay = if earlier < LATE_DELAY.0 {
+            Nanos(first.0.saturating_mul(4_i64.saturating_pow(earlier))).min(DELAY_MAX)
+        } else {
+            LATE_DELAY.1
         };
         let delay = delay.max(retry_after.unwrap_or_default().min(RETRY_AFTER_MAX));
         IssueFailure {
@@ -163,7 +165,8 @@ pub(super) struct Schedule {
 }
 
 pub(super) fn decide(state: &State, wanted: &Wanted, now: Timestamp) -> Schedule {
-    let (mut issue, mut later) = (Vec::new(), Vec::new());
+    let mut issue = Vec::new();
+    let mut later = Vec::new();
     for (host, provider) in wanted {
         match provider.waits_until(state, host, now) {
             Some(at) => later.push(at),
@@ -229,7 +232,8 @@ mod tests {
         let failure =
             Provider::new(state, &Acme).next_failure(state, HOST, "no", retry_after, at(seconds));
         let next = (failure.retry_at - at(0)).0 / 1_000_000_000;
-        let (host, source) = (HOST.to_owned(), Acme);
+        let host = HOST.to_owned();
+        let source = Acme;
         change(
             state,
             CertificateChange::Failed {
@@ -263,7 +267,8 @@ mod tests {
 
     #[test]
     fn failures_back_off_to_five_attempts_in_the_first_hour() {
-        let (mut state, mut times) = (routed(), vec![0]);
+        let mut state = routed();
+        let mut times = vec![0];
         for attempt in 0..100 {
             let next = fail(&mut state, times[attempt], None);
             assert_eq!(schedule(&state, next - 1), waits(next));
@@ -369,7 +374,9 @@ mod tests {
     fn failures_and_challenges_are_removed_with_their_routes() {
         let mut state = routed();
         fail(&mut state, 0, None);
-        let (host, token, answer) = ("b.test".into(), "t".into(), "t.a".into());
+        let host = "b.test".into();
+        let token = "t".into();
+        let answer = "t.a".into();
         change(
             &mut state,
             CertificateChange::SetChallenge {

@@ -132,7 +132,8 @@ pub(crate) fn issue(state: &mut State, host: &str, source: CertificateSource, va
 
 /// Records a failed ACME order.
 pub(crate) fn fail(state: &mut State, host: &str, message: &str, seconds: i64) {
-    let (host, source) = (host.to_owned(), CertificateSource::Acme);
+    let host = host.to_owned();
+    let source = CertificateSource::Acme;
     let failure =
         Provider::new(state, &source).next_failure(state, &host, message, None, at(seconds));
     change(

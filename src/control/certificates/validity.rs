@@ -27,7 +27,8 @@ impl Validity {
         let blocks = blocks.filter(|block| block.label == "CERTIFICATE");
         let certificates = blocks.filter_map(|block| {
             let certificate = block.parse_x509().ok()?;
-            let (period, at) = (certificate.validity(), |s| Timestamp(Nanos::from_secs(s).0));
+            let period = certificate.validity();
+            let at = |s| Timestamp(Nanos::from_secs(s).0);
             let validity = Self {
                 not_before: at(period.not_before.timestamp()),
                 not_after: at(period.not_after.timestamp()),

@@ -29,49 +29,57 @@ pub(crate) struct Batch {
 }
 
 /// Returns the events between two states, with only the latest `tasks_max` task events.
-pub(crate) fn differences(former: &State, state: &State, tasks_max: usize) -> Batch {
+pub(crate) fn differences(previous: &State, state: &State, tasks_max: usize) -> Batch {
     let cluster = |state: &State| state.cluster().map(|cluster| cluster.id);
     // If this node joined or left a cluster, the objects only appeared in or vanished from its
     // local state. They were not created or removed.
-    if cluster(former) != cluster(state) {
+    if cluster(previous) != cluster(state) {
         return Batch::default();
     }
     // Use the state's clock, so that all managers report the same times.
     let now = state.clock();
     let mut events = Vec::new();
-    events.extend(state.changed_nodes(former).filter_map(|it| of(it, now)));
-    events.extend(state.changed_networks(former).filter_map(|it| of(it, now)));
+    events.extend(state.changed_nodes(previous).filter_map(|it| of(it, now)));
     events.extend(
         state
-            .changed_local_networks(former)
+            .changed_networks(previous)
             .filter_map(|it| of(it, now)),
     );
-    events.extend(state.changed_secrets(former).filter_map(|it| of(it, now)));
-    events.extend(state.changed_configs(former).filter_map(|it| of(it, now)));
-    events.extend(state.changed_services(former).filter_map(|it| of(it, now)));
-    let namespaces = state.changed_namespaces(former);
+    events.extend(
+        state
+            .changed_local_networks(previous)
+            .filter_map(|it| of(it, now)),
+    );
+    events.extend(state.changed_secrets(previous).filter_map(|it| of(it, now)));
+    events.extend(state.changed_configs(previous).filter_map(|it| of(it, now)));
+    events.extend(
+        state
+            .changed_services(previous)
+            .filter_map(|it| of(it, now)),
+    );
+    let namespaces = state.changed_namespaces(previous);
     events.extend(
         namespaces.filter_map(|it| named(NAMESPACE, it, now, |it| (&it.spec.name, it.meta))),
     );
-    let selectors = state.changed_selector_services(former);
+    let selectors = state.changed_selector_services(previous);
     events.extend(
         selectors.filter_map(|it| named(SELECTOR_SERVICE, it, now, |it| (&it.spec.name, it.meta))),
     );
-    let policies = state.changed_network_policies(former);
+    let policies = state.changed_network_policies(previous);
     events.extend(
         policies.filter_map(|it| named(NETWORK_POLICY, it, now, |it| (&it.spec.name, it.meta))),
     );
     for event in &mut events {
         let has_object = if event.action == "remove" {
-            former
+            previous
         } else {
             state
         };
         add_namespace(event, has_object);
     }
-    events.extend(evicted_volumes(former, state));
-    events.extend(alerts(former, state));
-    let tasks = tasks::between(former, state, tasks_max);
+    events.extend(evicted_volumes(previous, state));
+    events.extend(alerts(previous, state));
+    let tasks = tasks::between(previous, state, tasks_max);
     events.extend(tasks.events);
     events.sort_by_key(|event| event.time_nano);
     Batch { events, ..tasks }
@@ -115,9 +123,9 @@ fn named<T>(
 }
 
 /// Returns an event for each deleted volume that a node has purged early because its disk was low.
-fn evicted_volumes(former: &State, state: &State) -> Vec<Event> {
+fn evicted_volumes(previous: &State, state: &State) -> Vec<Event> {
     let mut events = Vec::new();
-    for (old, new) in state.changed_nodes(former) {
+    for (old, new) in state.changed_nodes(previous) {
         let (Some(old), Some(new)) = (old, new) else {
             continue;
         };
@@ -144,7 +152,7 @@ fn evicted_volumes(former: &State, state: &State) -> Vec<Event> {
 }
 
 /// Returns events for alerts that were raised or resolved.
-fn alerts(former: &State, state: &State) -> Vec<Event> {
+fn alerts(previous: &State, state: &State) -> Vec<Event> {
     let event = |action, at, alert: &Alert| {
         let pairs = [
             ("name", alert.id.clone()),
@@ -160,9 +168,9 @@ fn alerts(former: &State, state: &State) -> Vec<Event> {
     };
     let begun = state
         .alerts()
-        .filter(|it| former.alert(&it.key()).is_none());
+        .filter(|it| previous.alert(&it.key()).is_none());
     let begun = begun.map(|alert| event("begin", alert.raised_at, alert));
-    let ended = former
+    let ended = previous
         .alerts()
         .filter(|it| state.alert(&it.key()).is_none());
     let ended = ended.map(|alert| event("end", state.clock(), alert));
@@ -174,7 +182,7 @@ trait Observed: Named {
     fn kind(&self) -> &'static str;
     fn written(&self) -> (u64, Timestamp);
     /// Returns the attributes that an update changed, apart from the name.
-    fn changes(&self, former: &Self) -> Labels;
+    fn changes(&self, previous: &Self) -> Labels;
 }
 
 /// Returns the event for a changed object. Changes that do not increase the object's version
@@ -231,28 +239,28 @@ impl Observed for Node {
     fn written(&self) -> (u64, Timestamp) {
         (self.meta.version, self.meta.updated_at)
     }
-    fn changes(&self, former: &Self) -> Labels {
+    fn changes(&self, previous: &Self) -> Labels {
         let mut changes = Labels::new();
         note(
             &mut changes,
             "availability",
-            &former.spec.availability.to_string(),
+            &previous.spec.availability.to_string(),
             &self.spec.availability.to_string(),
         );
         note(
             &mut changes,
             "role",
-            &former.spec.role.to_string(),
+            &previous.spec.role.to_string(),
             &self.spec.role.to_string(),
         );
         note(
             &mut changes,
             "state",
-            &word(&former.status.state),
+            &word(&previous.status.state),
             &word(&self.status.state),
         );
         // Lets subscribers see that the node went down on purpose.
-        if (self.goes_down() || self.was_shut_down()) && self.reason() != former.reason() {
+        if (self.goes_down() || self.was_shut_down()) && self.reason() != previous.reason() {
             changes.insert("reason".to_owned(), self.reason().to_owned());
         }
         changes
@@ -266,7 +274,7 @@ impl Observed for Service {
     fn written(&self) -> (u64, Timestamp) {
         (self.meta.version, self.meta.updated_at)
     }
-    fn changes(&self, former: &Self) -> Labels {
+    fn changes(&self, previous: &Self) -> Labels {
         let mut changes = Labels::new();
         let replicas = |service: &Self| {
             service
@@ -275,15 +283,20 @@ impl Observed for Service {
                 .map(|replicas| replicas.to_string())
                 .unwrap_or_default()
         };
-        note(&mut changes, "replicas", &replicas(former), &replicas(self));
+        note(
+            &mut changes,
+            "replicas",
+            &replicas(previous),
+            &replicas(self),
+        );
         let step = self.scaling.steps.last();
-        if let Some(step) = step.filter(|step| step.version > former.meta.version) {
+        if let Some(step) = step.filter(|step| step.version > previous.meta.version) {
             changes.insert("replicas.reason".to_owned(), step.why.clone());
         }
         note(
             &mut changes,
             "image",
-            &former.spec.task_template.container_spec.image,
+            &previous.spec.task_template.container_spec.image,
             &self.spec.task_template.container_spec.image,
         );
         let update = |service: &Self| {
@@ -293,7 +306,12 @@ impl Observed for Service {
                 .map(|rollout| word(&rollout.shown_state()))
                 .unwrap_or_default()
         };
-        note(&mut changes, "updatestate", &update(former), &update(self));
+        note(
+            &mut changes,
+            "updatestate",
+            &update(previous),
+            &update(self),
+        );
         changes
     }
 }

@@ -72,9 +72,10 @@ impl EventHub {
         let mut objects = 0;
         for event in batch.events {
             objects += usize::from(event.kind != TASK);
-            let buffer = match event.kind == TASK {
-                true => &mut kept.tasks,
-                false => &mut kept.objects,
+            let buffer = if event.kind == TASK {
+                &mut kept.tasks
+            } else {
+                &mut kept.objects
             };
             let at = steady(&event);
             buffer.events.push_back((next, Arc::new(event), at));
@@ -225,17 +226,18 @@ impl Reader {
 
 /// Returns the steady time of an event between two states. If the clock jumped between them, the
 /// event's time may be on the scale of either.
-fn steady_time(event: &Event, former: &State, state: &State) -> Timestamp {
+fn steady_time(event: &Event, previous: &State, state: &State) -> Timestamp {
     let at = Timestamp(event.time_nano);
-    let between = former.steady_clock()..=state.steady_clock();
-    let before_jump = Some(former.to_steady_time(at)).filter(|it| between.contains(it));
+    let between = previous.steady_clock()..=state.steady_clock();
+    let before_jump = Some(previous.to_steady_time(at)).filter(|it| between.contains(it));
     before_jump.unwrap_or_else(|| state.to_steady_time(at))
 }
 
 /// Returns whether comparing two states costs less than handing the runtime to another thread. Only
 /// entries that concern services, tasks or nodes change many objects each.
-fn is_small_change(former: &State, state: &State) -> bool {
-    let (touched, index) = (state.touched(), former.index());
+fn is_small_change(previous: &State, state: &State) -> bool {
+    let touched = state.touched();
+    let index = previous.index();
     (index..index + SMALL_CHANGE_ENTRIES).contains(&state.index())
         && touched.assignments() <= index
         && (touched.nodes_since(index)).is_some_and(|mut nodes| nodes.next().is_none())
@@ -248,32 +250,34 @@ pub fn follow(
     shutdown: CancellationToken,
 ) -> impl Future<Output = ()> + Send {
     let mut states = control.watch_state();
-    let mut former = states.borrow_and_update().clone();
+    let mut previous = states.borrow_and_update().clone();
     // A starting manager replays its log, and those old changes must not become events.
-    let (started, start) = (control.now(), Instant::now());
+    let started = control.now();
+    let start = Instant::now();
     let followed = async move {
         while states.changed().await.is_ok() {
             let state = states.borrow_and_update().clone();
-            let is_small = is_small_change(&former, &state);
+            let is_small = is_small_change(&previous, &state);
             let compare = || {
                 let began = Instant::now();
-                let mut batch = differences(&former, &state, TASKS_KEPT);
+                let mut batch = differences(&previous, &state, TASKS_KEPT);
                 // The clock may have been set back since the start.
                 let running = i64::try_from(start.elapsed().as_nanos()).unwrap_or(i64::MAX);
                 let started = started.min(control.cluster_time(&state) + Nanos(-running));
                 batch.events.retain(|event| event.time_nano >= started.0);
                 batch.omitted_until = batch.omitted_until.filter(|at| *at >= started);
                 if !batch.events.is_empty() {
-                    hub.publish(batch, |event| steady_time(event, &former, &state));
+                    hub.publish(batch, |event| steady_time(event, &previous, &state));
                 }
                 let took = began.elapsed();
                 // This may free a whole state.
-                former = state;
+                previous = state;
                 took
             };
-            let took = match is_small {
-                true => compare(),
-                false => compute::in_place(compare),
+            let took = if is_small {
+                compare()
+            } else {
+                compute::in_place(compare)
             };
             let pause = (took * SHARE).max(SHORTEST_PAUSE);
             tokio::time::sleep(pause).await;

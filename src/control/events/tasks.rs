@@ -25,9 +25,9 @@ enum TaskChange<'a> {
 }
 
 /// Returns the latest `most` events of the tasks that differ between two states.
-pub(super) fn between(former: &State, state: &State, most: usize) -> Batch {
+pub(super) fn between(previous: &State, state: &State, most: usize) -> Batch {
     let mut changed = Vec::new();
-    for difference in state.changed_tasks(former) {
+    for difference in state.changed_tasks(previous) {
         collect(difference, state.clock(), &mut changed);
     }
     changed.sort_by_key(|(at, ..)| *at);
@@ -39,7 +39,7 @@ pub(super) fn between(former: &State, state: &State, most: usize) -> Batch {
         // contains the task.
         let (action, names) = match change {
             TaskChange::Create => ("create", state),
-            TaskChange::Remove => ("remove", former),
+            TaskChange::Remove => ("remove", previous),
             TaskChange::Update(_) => ("update", state),
             TaskChange::Ready => ("ready", state),
             TaskChange::Unready => ("unready", state),

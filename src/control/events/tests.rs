@@ -20,9 +20,9 @@ use crate::certificates::testing::{apply, at, cluster, create_service};
 const NODE: NodeId = NodeId::from_bits(1);
 
 fn step(state: &mut State, op: Op) -> Vec<Event> {
-    let former = state.clone();
+    let previous = state.clone();
     apply(state, op);
-    differences(&former, state, usize::MAX).events
+    differences(&previous, state, usize::MAX).events
 }
 
 fn namespace(name: &str) -> Op {
@@ -152,15 +152,16 @@ fn an_event_keeps_its_namespace_when_that_is_removed() {
     let mut state = cluster();
     let mut events = step(&mut state, namespace("lab"));
     let spec = json!({"Name": "lab_deny", "Ingress": []});
-    let (version, spec) = (None, serde_json::from_value(spec).unwrap());
+    let version = None;
+    let spec = serde_json::from_value(spec).unwrap();
     events.extend(step(&mut state, Op::WriteNetworkPolicy { version, spec }));
     let name = "lab_deny".to_owned();
     events.extend(step(&mut state, Op::RemoveNetworkPolicy { name }));
     let name = "lab".to_owned();
     events.extend(step(&mut state, Op::RemoveNamespace { name }));
-    let said = events.iter().map(|it| format!("{} {}", it.kind, it.action));
+    let message = events.iter().map(|it| format!("{} {}", it.kind, it.action));
     assert_eq!(
-        said.collect::<Vec<_>>(),
+        message.collect::<Vec<_>>(),
         [
             "namespace create",
             "network-policy create",

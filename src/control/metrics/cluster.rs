@@ -59,7 +59,8 @@ pub fn collect(state: &State, report: &StatusReport, page: &mut Page) {
 }
 
 fn collect_services(state: &State, page: &mut Page) {
-    let (mut modes, mut rollouts) = (Counts::new(), Counts::new());
+    let mut modes = Counts::new();
+    let mut rollouts = Counts::new();
     for service in state.services() {
         let mode = match service.spec.mode {
             Mode::Replicated(_) => "replicated",
@@ -72,7 +73,8 @@ fn collect_services(state: &State, page: &mut Page) {
             let rollout = word(&rollout.shown_state());
             *rollouts.entry([rollout]).or_default() += 1;
         }
-        let (name, counts) = (service.name(), service::status(service, state));
+        let name = service.name();
+        let counts = service::status(service, state);
         page.add(SERVICE_TASKS_WANTED, &[name], counts.expected_tasks());
         page.add(SERVICE_TASKS_RUNNING, &[name], counts.running_tasks);
         collect_containers(state, service, page);

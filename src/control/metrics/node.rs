@@ -17,19 +17,19 @@ use swarmr_state::ClusterVersion;
 use crate::node_metrics::{GossipMetrics, NodeMetrics, TaskMetrics};
 
 /// Adds the node's metrics. Usage is reported per task with `by_task`, and otherwise per service.
-pub fn collect(figures: &NodeMetrics, by_task: bool, page: &mut Page) {
+pub fn collect(metrics: &NodeMetrics, by_task: bool, page: &mut Page) {
     let level = ClusterVersion::NEWEST.to_string();
     page.add(BUILD, &[env!("CARGO_PKG_VERSION"), &level], 1);
-    if let Some(network) = &figures.network {
+    if let Some(network) = &metrics.network {
         collect_network(network, page);
     }
-    if let Some(gossip) = figures.gossip {
+    if let Some(gossip) = metrics.gossip {
         collect_gossip(gossip, page);
     }
-    if let Some(load) = &figures.load {
+    if let Some(load) = &metrics.load {
         collect_load(load, page);
     }
-    collect_tasks(&figures.tasks, by_task, page);
+    collect_tasks(&metrics.tasks, by_task, page);
 }
 
 fn collect_network(network: &datapath::Stats, page: &mut Page) {
@@ -73,9 +73,9 @@ fn collect_gossip(gossip: GossipMetrics, page: &mut Page) {
 
 fn collect_load(load: &NodeLoad, page: &mut Page) {
     let usage = &load.usage;
-    let mut known = |metric: Metric, labels: &[&str], figure: Option<u64>| {
-        if let Some(figure) = figure {
-            page.add(metric, labels, figure);
+    let mut known = |metric: Metric, labels: &[&str], value: Option<u64>| {
+        if let Some(value) = value {
+            page.add(metric, labels, value);
         }
     };
     known(NODE_CORES, &[], load.cores_total);
@@ -96,15 +96,15 @@ fn collect_tasks(tasks: &[TaskMetrics], by_task: bool, page: &mut Page) {
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     let mut usages: BTreeMap<(&str, &str), Usage> = BTreeMap::new();
     let mut containers: BTreeMap<[&str; 3], Usage> = BTreeMap::new();
-    for figures in tasks {
-        let service = figures.service.as_str();
-        let task = if by_task { figures.task.as_str() } else { "" };
+    for metrics in tasks {
+        let service = metrics.service.as_str();
+        let task = if by_task { metrics.task.as_str() } else { "" };
         *counts.entry(service).or_default() += 1;
         usages
             .entry((service, task))
             .or_default()
-            .add(&figures.usage);
-        for container in &figures.usage.containers {
+            .add(&metrics.usage);
+        for container in &metrics.usage.containers {
             let sum = containers.entry([service, task, &container.name]);
             sum.or_default().add(&Usage {
                 cores: container.cores,
@@ -128,12 +128,12 @@ fn collect_tasks(tasks: &[TaskMetrics], by_task: bool, page: &mut Page) {
         if let Some(cores) = usage.cores {
             page.add(TASK_CORES_USED, &[service, task], cores);
         }
-        for (metric, figure) in [
+        for (metric, value) in [
             (TASK_MEMORY_USED, usage.memory_bytes),
             (TASK_CONNECTIONS, usage.connections),
         ] {
-            if let Some(figure) = figure {
-                page.add(metric, &[service, task], figure);
+            if let Some(value) = value {
+                page.add(metric, &[service, task], value);
             }
         }
         for (direction, bytes) in [

@@ -175,7 +175,8 @@ fn figures() -> NodeMetrics {
 }
 
 fn page() -> String {
-    let (state, figures) = (state(), figures());
+    let state = state();
+    let figures = figures();
     let consensus = Consensus {
         term: 3,
         leader: Some(HERE),
@@ -235,7 +236,9 @@ fn route_page() -> String {
     testing::issue(&mut state, "a.test", CertificateSource::Cluster, 0..90);
     let service = state.find_service("web").unwrap();
     let mut latency = vec![0; 15];
-    (latency[0], latency[2], latency[14]) = (4, 2, 1);
+    latency[0] = 4;
+    latency[2] = 2;
+    latency[14] = 1;
     let load = RouteLoad {
         host: "a.test".to_owned(),
         path: "/api".to_owned(),
@@ -290,7 +293,8 @@ fn routes_have_counters_a_histogram_and_a_certificate_expiry() {
 /// The metrics of a cluster with a namespace, a selector service and a task of several containers.
 fn namespace_page() -> String {
     let mut state = testing::cluster();
-    let (network, service) = (NetworkId::from_bits(20), ServiceId::from_bits(21));
+    let network = NetworkId::from_bits(20);
+    let service = ServiceId::from_bits(21);
     let team = json!({"Name": "team", "Weight": 2, "Quota": Quota { nano_cpus: Some(1_500_000_000), ..Quota::default() }});
     let shop = json!({"Name": "shop", "Network": network, "Selector": {"MatchLabels": {"a": "b"}}});
     let pod = json!({"Name": "pod", "Swarmr": {"Restart": {"InPlace": true}}});
@@ -319,7 +323,8 @@ fn namespace_page() -> String {
     ] {
         apply(&mut state, op);
     }
-    let (task, node) = (TaskId::of(service, 1), state.nodes().next().unwrap().id);
+    let task = TaskId::of(service, 1);
+    let node = state.nodes().next().unwrap().id;
     let spec_version = state.index();
     let ready = NodeObservation {
         node,

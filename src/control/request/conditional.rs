@@ -26,19 +26,21 @@ impl RequestContext {
         if self.caller.account().is_some() {
             guard_own_rights(&mut op);
         }
-        let (mut origin, mut attempts) = (None, 1);
+        let mut origin = None;
+        let mut attempts = 1;
         let mut local = self.sufficient_local_state(&op);
         loop {
             let state = match local.take() {
                 Some(state) => state,
                 None => self.read_and_check(&op, write).await?,
             };
-            let attempt = match state.level() >= ClusterVersion::THIRD {
-                true => Op::Conditional {
+            let attempt = if state.level() >= ClusterVersion::THIRD {
+                Op::Conditional {
                     seen: state.index(),
                     op: Box::new(op.clone()),
-                },
-                false => op.clone(),
+                }
+            } else {
+                op.clone()
             };
             // All attempts have one operation ID, so at most one is applied.
             origin = origin.or_else(|| self.origin(&op, write));

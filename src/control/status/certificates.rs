@@ -13,8 +13,8 @@ const MAX_LISTED: usize = 20;
 pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport) {
     let troubled = state.nodes().filter_map(|node| {
         let certificate = node.description.certificate.as_ref()?;
-        let is_told = !certificate.trouble.is_empty() && !node.is_down();
-        is_told.then_some((node, certificate))
+        let is_reported = !certificate.trouble.is_empty() && !node.is_down();
+        is_reported.then_some((node, certificate))
     });
     for (node, certificate) in troubled.take(MAX_LISTED) {
         let name = name(node);

@@ -68,9 +68,9 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
         Some(_) => Scope::Namespaces,
         None => Scope::Cluster,
     };
-    let standing = context.control.standing();
+    let node_state = context.control.standing();
     let now = context.control.cluster_time(&state);
-    let mut report = compute::run(|| examine_in(scope, &state, &consensus, &standing, now)).await;
+    let mut report = compute::run(|| examine_in(scope, &state, &consensus, &node_state, now)).await;
     report.at = now;
     if report.has_quorum && scope == Scope::Cluster {
         report.autopilot = context.control.autopilot(&state);
@@ -89,10 +89,10 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
 pub fn status_report(
     state: &State,
     consensus: &Consensus,
-    standing: &LocalNodeState,
+    node_state: &LocalNodeState,
     now: Timestamp,
 ) -> StatusReport {
-    let report = examine(state, consensus, standing, now);
+    let report = examine(state, consensus, node_state, now);
     StatusReport {
         at: now,
         alerts: alerts::standing(state, &report.alerts),
@@ -104,17 +104,17 @@ pub fn status_report(
 pub(crate) fn examine(
     state: &State,
     consensus: &Consensus,
-    standing: &LocalNodeState,
+    node_state: &LocalNodeState,
     now: Timestamp,
 ) -> StatusReport {
-    examine_in(Scope::Cluster, state, consensus, standing, now)
+    examine_in(Scope::Cluster, state, consensus, node_state, now)
 }
 
 fn examine_in(
     scope: Scope,
     state: &State,
     consensus: &Consensus,
-    standing: &LocalNodeState,
+    node_state: &LocalNodeState,
     now: Timestamp,
 ) -> StatusReport {
     let LocalNodeState::Member {
@@ -123,9 +123,9 @@ fn examine_in(
         role,
         managers,
         ..
-    } = standing
+    } = node_state
     else {
-        return outside(standing);
+        return outside(node_state);
     };
     let mut report = StatusReport {
         at: now,
@@ -166,8 +166,8 @@ fn examine_in(
     report
 }
 
-fn outside(standing: &LocalNodeState) -> StatusReport {
-    let (role, what, next) = match standing {
+fn outside(node_state: &LocalNodeState) -> StatusReport {
+    let (role, what, next) = match node_state {
         LocalNodeState::Pending => (
             "joining",
             "this node is joining a cluster",

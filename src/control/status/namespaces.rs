@@ -16,7 +16,8 @@ pub(super) fn describe_quotas(state: &State, report: &mut StatusReport) {
             let used = state.quota_used(name, resource);
             // A quota of zero forbids the resource, and is always reached.
             (used >= limit && used > 0).then(|| {
-                let (used, limit) = (resource.format(used), resource.format(limit));
+                let used = resource.format(used);
+                let limit = resource.format(limit);
                 format!("{resource} ({used} of {limit})")
             })
         });

@@ -129,20 +129,22 @@ pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut Status
     // list, which would resolve that node's alert.
     down.sort_by_key(|node| node.status.since);
     for node in down.iter().take(MAX_PROBLEMS) {
-        let (name, since) = (name(node), since(node, now));
+        let name = name(node);
+        let since = since(node, now);
         let why = match node.reason() {
             "" => String::new(),
             reason => format!(": {reason}"),
         };
-        let (what, next) = match node.is_down() {
-            true => (
+        let (what, next) = if node.is_down() {
+            (
                 "down",
                 format!("restart it; if it is permanently lost: swarmr node rm {name}"),
-            ),
-            false => (
+            )
+        } else {
+            (
                 "unreachable",
                 "restart its daemon before the node is declared down".to_owned(),
-            ),
+            )
         };
         let what = format!("node {name} ({}) is {what}{since}{why}", node.addr);
         report.problem(NODE_DOWN, (name, Some(node.status.since)), what, next);
@@ -173,7 +175,8 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
         let Some(first) = blocked.first() else {
             continue;
         };
-        let (name, count) = (name(node), blocked.len());
+        let name = name(node);
+        let count = blocked.len();
         let tasks = if count == 1 { "task" } else { "tasks" };
         let remedy = match first {
             DrainBlocker::Budget { .. } => {
@@ -191,9 +194,10 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
 }
 
 fn since(node: &Node, now: Timestamp) -> String {
-    match node.is_down() {
-        true => since_then(node.status.since, now),
-        false => String::new(),
+    if node.is_down() {
+        since_then(node.status.since, now)
+    } else {
+        String::new()
     }
 }
 

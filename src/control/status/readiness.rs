@@ -77,11 +77,10 @@ pub(super) fn describe(state: &State, service: &Service, report: &mut StatusRepo
             1 => format!("1 task of {name} is"),
             _ => format!("{count} tasks of {name} are"),
         };
-        let next = match kind == CRASH_LOOP {
-            true => format!(
-                "swarmr service logs --all-containers --previous {name} shows the last output"
-            ),
-            false => format!("swarmr service ps {name} shows the affected tasks"),
+        let next = if kind == CRASH_LOOP {
+            format!("swarmr service logs --all-containers --previous {name} shows the last output")
+        } else {
+            format!("swarmr service ps {name} shows the affected tasks")
         };
         report.problem(kind, (name, None), format!("{tasks} {reason}"), next);
     }

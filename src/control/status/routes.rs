@@ -10,7 +10,9 @@ use crate::certificates;
 
 pub(super) fn describe(state: &State, report: &mut StatusReport) {
     let now = report.at;
-    let (mut failing, mut expiring, mut expired) = (Vec::new(), Vec::new(), Vec::new());
+    let mut failing = Vec::new();
+    let mut expiring = Vec::new();
+    let mut expired = Vec::new();
     for (host, source) in state.certificate_hosts() {
         let info = certificates::describe(state, &host, &source, now);
         let next = remedy(&host, &source);
@@ -30,9 +32,10 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
         let validity = certificates::served_validity(state, &host, &source);
         if let Some(validity) = validity.filter(|it| it.warn_at() <= now) {
             let end = validity.not_after.whole_seconds();
-            let (list, verb) = match end <= now {
-                true => (&mut expired, "expired"),
-                false => (&mut expiring, "expires"),
+            let (list, verb) = if end <= now {
+                (&mut expired, "expired")
+            } else {
+                (&mut expiring, "expires")
             };
             let what = format!("the certificate of {host} {verb} at {end}");
             list.push((host, what, next));
@@ -143,7 +146,8 @@ mod tests {
 
     #[test]
     fn a_node_whose_proxy_cannot_serve_is_reported() {
-        let (mut state, mut node) = (cluster(), add_node(2, Role::Worker));
+        let mut state = cluster();
+        let mut node = add_node(2, Role::Worker);
         node.description.condition.proxy_faults = vec!["port 80 is in use".to_owned()];
         apply(&mut state, Op::AddNode(Box::new(node)));
         let mut report = StatusReport::default();

@@ -22,7 +22,8 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
         return stuck_tasks(state, service, report);
     }
     let counts = service::status(service, state);
-    let (running, wanted) = (counts.running_tasks, counts.expected_tasks());
+    let running = counts.running_tasks;
+    let wanted = counts.expected_tasks();
     let rollout = service.rollout.as_ref();
     let rolls = rollout.is_some_and(|rollout| rollout.state.is_active());
     if service.stopped {

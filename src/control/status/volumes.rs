@@ -21,7 +21,9 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
             "" => String::new(),
             message => format!(": {message}"),
         };
-        let (names, from, to) = (progress.volumes.join(", "), progress.from, progress.to);
+        let names = progress.volumes.join(", ");
+        let from = progress.from;
+        let to = progress.to;
         report.converging.push(format!(
             "volume {names}: moving from {from} to {to}{detail}"
         ));
@@ -85,7 +87,8 @@ fn describe_stale_binding(state: &State, volume: &Volume, report: &mut StatusRep
                 .and_then(|it| it.recorded_at);
             time.map_or_else(|| "an unknown time".to_owned(), |time| time.to_string())
         };
-        let (bound_since, newer_since) = (since(binding.node), since(newer));
+        let bound_since = since(binding.node);
+        let newer_since = since(newer);
         let newer = state.volume_host(name, newer);
         (
             format!(
@@ -168,13 +171,15 @@ fn describe_upgrade(state: &State, volume: &Volume, report: &mut StatusReport) {
         else {
             continue;
         };
-        let (name, host) = (&volume.name, state.volume_host(&volume.name, node));
+        let name = &volume.name;
+        let host = state.volume_host(&volume.name, node);
         let mut mounts = service.spec.named_volumes();
-        let mount = match mounts.clone().any(|mount| mount.source == *name) {
-            true => Some(name),
-            false => mounts
+        let mount = if mounts.clone().any(|mount| mount.source == *name) {
+            Some(name)
+        } else {
+            mounts
                 .find(|mount| mount.source.contains("{{"))
-                .map(|mount| &mount.target),
+                .map(|mount| &mount.target)
         };
         report.warnings.push(format!(
             "the upgrade bound service {0} to volume {name} on node {host}, so it no longer fails over; to unbind \
@@ -214,7 +219,8 @@ fn describe_left_behind(state: &State, service: &Service, report: &mut StatusRep
     let Some((name, node)) = left.first() else {
         return;
     };
-    let (service, host) = (service.name(), state.volume_host(name, *node));
+    let service = service.name();
+    let host = state.volume_host(name, *node);
     let more = match left.len() {
         1 => String::new(),
         count => format!(" ({count} copies in all)"),

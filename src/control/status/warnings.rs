@@ -207,8 +207,10 @@ fn warn_of_versions(state: &State, report: &mut StatusReport) {
 
 fn warn_of_full_networks(state: &State, report: &mut StatusReport) {
     for network in state.networks().filter(|network| network.is_nearly_full()) {
-        let (name, subnet) = (network.name(), network.subnet);
-        let (free, usable) = (network.free(), network.usable());
+        let name = network.name();
+        let subnet = network.subnet;
+        let free = network.free();
+        let usable = network.usable();
         let what = format!("network {name} has {free} of {usable} addresses left in {subnet}");
         let next = "move services to another network, or to one with a larger --subnet";
         report.warning(NETWORK_FULL, name, &what, next);

@@ -71,7 +71,8 @@ impl Style {
 
 impl Message {
     fn of(event: &Event) -> Self {
-        let (attributes, style) = (&event.actor.attributes, Style::of(event));
+        let attributes = &event.actor.attributes;
+        let style = Style::of(event);
         let name = attributes.get("name").unwrap_or(&event.actor.id);
         let line = |label: &str, key: &str| Some(format!("{label}{}", attributes.get(key)?));
         let (title, lines): (String, Vec<String>) = if event.kind == ALERT {
@@ -94,9 +95,10 @@ impl Message {
         let lines: Vec<_> = lines.iter().map(|line| escape_controls(line)).collect();
         Self {
             title: escape_controls(&title).into_owned(),
-            text: match lines.is_empty() {
-                true => format!("Reported by swarmr at {at}"),
-                false => lines.join("\n"),
+            text: if lines.is_empty() {
+                format!("Reported by swarmr at {at}")
+            } else {
+                lines.join("\n")
             },
             style,
             at,
@@ -175,7 +177,8 @@ impl Message {
 
 /// Escapes `text`, and shortens the result to `bytes_max` without splitting an escape sequence.
 fn fit(text: &str, bytes_max: usize, escape: impl Fn(char, &mut String)) -> String {
-    let (mut escaped, mut cut) = (String::new(), 0);
+    let mut escaped = String::new();
+    let mut cut = 0;
     for character in text.chars() {
         escape(character, &mut escaped);
         if escaped.len() > bytes_max {

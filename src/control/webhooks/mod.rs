@@ -52,9 +52,10 @@ async fn deliver(context: &RequestContext) {
             }
         }
         let state = control.local_state();
-        match leads(&control.consensus(), &control.standing()) {
-            true => reconcile_workers(context, &state, &mut workers),
-            false => workers.clear(),
+        if leads(&control.consensus(), &control.standing()) {
+            reconcile_workers(context, &state, &mut workers)
+        } else {
+            workers.clear()
         }
         looks = looks.wrapping_add(1);
         let news = news(&state, &workers);

@@ -82,11 +82,11 @@ impl Work {
     async fn run(self, mut reader: Reader) {
         while let Some((moment, at)) = reader.next_moment().await {
             let shown = Timestamp(moment.first().map_or(0, |event| event.time_nano));
-            let former = self.webhook.progress.until;
+            let previous = self.webhook.progress.until;
             // `at` and `former` are steady times. After the clock was set back, a new event may be
             // dated before the webhook's creation.
-            let is_older = shown <= self.webhook.meta.created_at && at <= former;
-            if is_older || at + SLACK <= former {
+            let is_older = shown <= self.webhook.meta.created_at && at <= previous;
+            if is_older || at + SLACK <= previous {
                 continue;
             }
             let kinds = &self.webhook.want.events;
@@ -113,7 +113,8 @@ impl Work {
     async fn deliver(&self, event: &Event, at: Timestamp) -> Option<String> {
         let Webhook { name, want, .. } = &*self.webhook;
         let delivery = Delivery::new(name, want.format, event);
-        let (mut pause, mut refusals) = (RETRY.0, 0);
+        let mut pause = RETRY.0;
+        let mut refusals = 0;
         loop {
             let now = self.control.now();
             let error = delivery

@@ -11,15 +11,16 @@ use swarmr_spec::NodeId;
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
 pub(super) fn of(manager: &Manager) -> Consensus {
-    let (status, missing) = (manager.store().status(), manager.store().missing());
+    let status = manager.store().status();
+    let missing = manager.store().missing();
     let id_of = |member: &swarmr_raft::Member| member.label.parse::<NodeId>().ok();
     let missed_since = |member: &swarmr_raft::Member| {
         let id = id_of(member)?;
         Some((id, missing.since(id)?))
     };
-    let patience = UNREACHABLE_AFTER.max(manager.store().raft().timing().election_max);
+    let time_limit = UNREACHABLE_AFTER.max(manager.store().raft().timing().election_max);
     let silent = |member: &&swarmr_raft::Member| match status.peers.get(&member.id) {
-        Some(peer) => peer.last_ack.is_none_or(|at| at.elapsed() > patience),
+        Some(peer) => peer.last_ack.is_none_or(|at| at.elapsed() > time_limit),
         // Only the leader is in contact with all voters. Followers rely on gossip.
         None => !status.is_leader() && missed_since(member).is_some(),
     };

@@ -53,7 +53,7 @@ fn tasks(agent: &Agent, load: &NodeLoad) -> Vec<TaskMetrics> {
     let names: BTreeMap<_, _> = specs.map(|it| (it.service, &*it.spec.name)).collect();
     let assigned = assignment.tasks.iter();
     let assigned: BTreeMap<_, _> = assigned.map(|task| (task.id, task)).collect();
-    let told = load.tasks.iter().filter_map(|used| {
+    let usages = load.tasks.iter().filter_map(|used| {
         let task = assigned.get(&used.task)?;
         let service = names.get(&task.service)?;
         Some(TaskMetrics {
@@ -62,5 +62,5 @@ fn tasks(agent: &Agent, load: &NodeLoad) -> Vec<TaskMetrics> {
             usage: used.usage.clone(),
         })
     });
-    told.collect()
+    usages.collect()
 }

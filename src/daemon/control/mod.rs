@@ -146,7 +146,8 @@ impl Control for Daemon {
         };
         let raft = manager.store().raft();
         let status = raft.status();
-        let (known, made) = (status.committed.unwrap_or(0), status.applied.unwrap_or(0));
+        let known = status.committed.unwrap_or(0);
+        let made = status.applied.unwrap_or(0);
         Lag {
             silence: raft.last_contact().map(|at| at.elapsed()),
             changes: known.saturating_sub(made),
@@ -180,9 +181,10 @@ impl Control for Daemon {
 
     async fn init(&self, request: InitRequest) -> Result<NodeId, LifecycleError> {
         let is_member = self.node.borrow().is_some();
-        match request.force_new_cluster && is_member {
-            true => self.on_node(self.recover_cluster(&request)).await,
-            false => self.on_node(self.init_cluster(request)).await,
+        if request.force_new_cluster && is_member {
+            self.on_node(self.recover_cluster(&request)).await
+        } else {
+            self.on_node(self.init_cluster(request)).await
         }
     }
 

@@ -224,7 +224,8 @@ pub(super) async fn remove_volume(
         let removed = here.agent.remove_volume(name).await;
         return removed.map_err(|error| error.to_string());
     }
-    let (addr, name) = (address_of(state, node)?, name.to_owned());
+    let addr = address_of(state, node)?;
+    let name = name.to_owned();
     let request = ControlRequest::RemoveVolume { name };
     match ask(here, node, &addr, &request, REMOVE_VOLUME_WITHIN).await? {
         ControlResponse::Done => Ok(()),

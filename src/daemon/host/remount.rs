@@ -87,7 +87,8 @@ async fn repair_all(engine: &Client, own: &Path, sockets: &TaskSockets) -> Resul
                 continue;
             };
             let name = details["Name"].as_str().unwrap_or(&container.id);
-            let (name, destination) = (name.trim_start_matches('/'), mount.destination.display());
+            let name = name.trim_start_matches('/');
+            let destination = mount.destination.display();
             match on_own_thread(pid, socket.to_owned(), mount.clone()).await {
                 Ok(true) => tracing::info!(container = name, %destination, "remounted a socket"),
                 Ok(false) => {}

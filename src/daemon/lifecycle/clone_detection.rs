@@ -138,7 +138,7 @@ impl Daemon {
 /// Sends `hello` to a manager and returns its response, if any.
 async fn send_hello(endpoint: &Endpoint, manager: &ManagerAddr, hello: &Bytes) -> Option<ToAgent> {
     let id = manager.node.to_string();
-    let said = async {
+    let message = async {
         let connection = endpoint.connect(manager.addr.as_str(), &id, SESSION, REPORT_TIMEOUT);
         let mut stream = connection
             .await
@@ -150,5 +150,5 @@ async fn send_hello(endpoint: &Endpoint, manager: &ManagerAddr, hello: &Bytes) -
         let answer = stream.recv().await.ok()??;
         codec::decode(&answer).ok()
     };
-    timeout(REPORT_TIMEOUT, said).await.ok()?
+    timeout(REPORT_TIMEOUT, message).await.ok()?
 }

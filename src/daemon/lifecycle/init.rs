@@ -38,10 +38,8 @@ impl Daemon {
             &request.advertise_addr,
             &request.data_path_addr,
         )?;
-        let (cluster, id) = (
-            ClusterId::from_bits(fresh_id()),
-            NodeId::from_bits(fresh_id()),
-        );
+        let cluster = ClusterId::from_bits(fresh_id());
+        let id = NodeId::from_bits(fresh_id());
         let life = &mut request.spec.ca_config.node_cert_expiry;
         *life = life
             .filter(|life| *life > Nanos::ZERO)
@@ -159,7 +157,8 @@ impl Daemon {
 /// Creates a new cluster's CA and its first node's certificate.
 fn found(cluster: ClusterId, node: NodeId, life: Nanos) -> Result<(Ca, NodeIdentity), String> {
     let now = SystemTime::now();
-    let (cluster, node) = (cluster.to_string(), node.to_string());
+    let cluster = cluster.to_string();
+    let node = node.to_string();
     let authority = Ca::create(&cluster, now).map_err(|error| in_words(&error))?;
     let key = NodeKey::generate().map_err(|error| in_words(&error))?;
     let csr = key.csr().map_err(|error| in_words(&error))?;

@@ -199,9 +199,10 @@ async fn request_certificate(
             "cannot join through {remote} (UDP): {}. Check the address{}, that swarmr runs there as a manager, and \
              that UDP port {} is open on it",
             in_words(error),
-            match remote.starts_with('[') {
-                true => " (an IPv6 address needs brackets only if a port follows)",
-                false => "",
+            if remote.starts_with('[') {
+                " (an IPv6 address needs brackets only if a port follows)"
+            } else {
+                ""
             },
             remote.rsplit_once(':').map_or("2377", |(_, port)| port)
         ))
@@ -282,10 +283,12 @@ async fn request_admission(
 
 /// Checks the clock skew. `there` is the time at which the manager signed this node's certificate.
 fn compare_clocks(here: Timestamp, there: Timestamp) -> Result<(), String> {
-    let (here, there) = (here.whole_seconds(), there.whole_seconds());
-    let (length, word) = match here > there {
-        true => (here - there, "ahead of"),
-        false => (there - here, "behind"),
+    let here = here.whole_seconds();
+    let there = there.whole_seconds();
+    let (length, word) = if here > there {
+        (here - there, "ahead of")
+    } else {
+        (there - here, "behind")
     };
     if length <= CLOCK_SKEW_MAX {
         return Ok(());

@@ -124,11 +124,10 @@ async fn notify_managers(node: &Node) -> Result<(), String> {
 fn leaving_manager(voters: usize, chosen: bool) -> String {
     let intro =
         "You are attempting to leave the swarm on a node that is participating as a manager.";
-    let first = match chosen {
-        true => {
-            "Have another node replace it first (swarmr node update --label-add swarmr.manager=never self)"
-        }
-        false => "Demote it first (swarmr node demote self on another manager)",
+    let first = if chosen {
+        "Have another node replace it first (swarmr node update --label-add swarmr.manager=never self)"
+    } else {
+        "Demote it first (swarmr node demote self on another manager)"
     };
     let next = format!("{first}, or use --force to suppress this message.");
     match voters {
@@ -136,7 +135,8 @@ fn leaving_manager(voters: usize, chosen: bool) -> String {
             "{intro} Removing the last manager erases all current state of the swarm. {next}"
         ),
         _ => {
-            let (left, needed) = (voters - 1, voters / 2 + 1);
+            let left = voters - 1;
+            let needed = voters / 2 + 1;
             format!(
                 "{intro} The cluster has {voters} managers and needs {needed} for a quorum; without this one, \
                  {left} would remain. {next}"

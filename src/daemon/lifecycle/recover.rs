@@ -50,15 +50,15 @@ impl Daemon {
                     .to_owned(),
             ));
         }
-        let former = manager.raft_id();
+        let previous = manager.raft_id();
         drop(manager);
         node.halt_manager().await;
-        let went_on = self.force_single_manager(&node, former).await;
+        let went_on = self.force_single_manager(&node, previous).await;
         if let Err(why) = went_on {
             // Restart the manager on its old log, without a quorum, unless the new log has already
             // replaced it.
             let in_place = swarmr_raft::member_of(&self.disk.raft()).or(node.settings().raft_id);
-            let raft_id = in_place.unwrap_or(former);
+            let raft_id = in_place.unwrap_or(previous);
             if let Err(error) = node.start_manager(raft_id).await {
                 tracing::error!(error = format!("{error:#}"), "cannot restart the manager");
             }
@@ -68,7 +68,7 @@ impl Daemon {
         Ok(node.id)
     }
 
-    async fn force_single_manager(&self, node: &Arc<Node>, former: u64) -> Result<(), String> {
+    async fn force_single_manager(&self, node: &Arc<Node>, previous: u64) -> Result<(), String> {
         let message = |error: anyhow::Error| format!("{error:#}");
         let settings = node.settings();
         let addr = settings.advertise.to_string();
@@ -80,7 +80,9 @@ impl Daemon {
             data_path_addr: settings.data_path_addr,
             description: self.engine.describe().await?,
         };
-        let (log, into, now) = (self.disk.raft(), self.disk.next_raft(), self.clock.now());
+        let log = self.disk.raft();
+        let into = self.disk.next_raft();
+        let now = self.clock.now();
         // The other managers are dropped, so the cluster adopts the newest cluster version that
         // this manager supports.
         self.disk
@@ -91,7 +93,7 @@ impl Daemon {
         let begun = tokio::task::spawn_blocking(move || {
             let left = Left::Log {
                 dir: &log,
-                raft_id: former,
+                raft_id: previous,
             };
             force_new_cluster::begin(left, &into, sealing.as_ref(), me, now)
         });
@@ -135,7 +137,8 @@ fn refuse_changes(
     }
     let interfaces = address::interfaces();
     let listen = |text| address::listen(text, &interfaces).map_err(invalid);
-    let (requested, default) = (listen(&request.listen_addr)?, listen("")?);
+    let requested = listen(&request.listen_addr)?;
+    let default = listen("")?;
     keep(
         "--listen-addr",
         settings.listen,

@@ -54,7 +54,8 @@ impl Daemon {
             description: self.engine.describe().await.map_err(failed)?,
         };
         self.reset_state(ClusterVersion::NEWEST)?;
-        let (into, now) = (self.disk.next_raft(), self.clock.now());
+        let into = self.disk.next_raft();
+        let now = self.clock.now();
         let left = Left::Backup {
             term: request.backup.term,
             state: Box::new(request.state),

@@ -67,7 +67,8 @@ impl Admission {
                 Access::Anonymous | Access::Node => Rank::Member,
                 Access::Manager => nodes::least(protocol).max(Rank::Voter),
             };
-            let (node, rank) = (&peer.node_id, this.rank(peer));
+            let node = &peer.node_id;
+            let rank = this.rank(peer);
             match rank {
                 _ if rank >= needs => Ok(()),
                 Rank::Stranger => Err(Refusal::not_admitted(format!(
@@ -86,13 +87,15 @@ impl Admission {
     pub(crate) async fn follow(mut self, endpoint: Endpoint, stopping: CancellationToken) {
         let mut assignments = self.agent.assignments();
         let mut looked_at = (None, None);
-        let (mut named, mut voters) = ((BTreeSet::new(), Vec::new()), BTreeMap::new());
+        let mut named = (BTreeSet::new(), Vec::new());
+        let mut voters = BTreeMap::new();
         let mut former_is_lost = false;
         loop {
             assignments.mark_unchanged();
             let cluster = self.states.borrow_and_update().cluster().cloned();
             let sources = (self.agent.assignment(), cluster);
-            let (mut differs, mut ended) = (false, 0);
+            let mut differs = false;
+            let mut ended = 0;
             // Most state changes affect neither the assignment nor the cluster object.
             if !same(&sources.0, &looked_at.0) || !same(&sources.1, &looked_at.1) {
                 let trust = sources.0.as_ref().map(|it| it.trust.clone());
@@ -103,7 +106,8 @@ impl Admission {
                 former_is_lost = trust.former_is_lost;
                 let now = (self.revoked(), trust.managers);
                 differs = now != named;
-                (named, looked_at) = (now, sources);
+                named = now;
+                looked_at = sources;
             }
             let now = self.voters();
             differs |= now != voters;
@@ -131,24 +135,28 @@ impl Admission {
     fn told(&self, node: NodeId) -> Option<KnownRole> {
         let here = KnownRole::by_state(&self.states.borrow(), node);
         let assignment = self.agent.assignment();
-        let told = assignment.and_then(|it| KnownRole::by_trust(&it.trust, node));
-        here.into_iter().chain(told).max_by_key(|told| told.as_of)
+        let assigned = assignment.and_then(|it| KnownRole::by_trust(&it.trust, node));
+        here.into_iter()
+            .chain(assigned)
+            .max_by_key(|assigned| assigned.as_of)
     }
 
     fn is_removed(&self, node: NodeId) -> bool {
-        let told = self.agent.assignment();
+        let assigned = self.agent.assignment();
         let state = self.states.borrow();
         let mut known = state.cluster().into_iter().flat_map(|it| it.turned_away());
-        told.is_some_and(|it| it.trust.revoked.contains(&node)) || known.any(|it| it == node)
+        assigned.is_some_and(|it| it.trust.revoked.contains(&node)) || known.any(|it| it == node)
     }
 
     fn revoked(&self) -> BTreeSet<NodeId> {
-        let told = self.agent.assignment();
-        let told = told.iter().flat_map(|it| it.trust.revoked.iter().copied());
+        let assigned = self.agent.assignment();
+        let assigned = assigned
+            .iter()
+            .flat_map(|it| it.trust.revoked.iter().copied());
         let state = self.states.borrow();
         let cluster = state.cluster();
         let known = cluster.iter().flat_map(|it| it.turned_away());
-        told.chain(known).collect()
+        assigned.chain(known).collect()
     }
 
     /// Returns the members of the Raft group, or an empty set if this node runs no manager.

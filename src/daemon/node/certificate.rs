@@ -66,12 +66,14 @@ pub(crate) async fn renew(
     managers.shuffle(&mut rand::rng());
     let mut why = "no manager is known".to_owned();
     for manager in &managers {
-        let renewed = match is_invalid {
-            false => request_renewal(node, manager, &csr_pem).await,
+        let renewed = if !is_invalid {
+            request_renewal(node, manager, &csr_pem).await
+        } else if manager.node == node.id {
             // Skip this node's own manager, whose endpoint would present the same invalid
             // certificate and be rejected.
-            true if manager.node == node.id => continue,
-            true => renew_expired(node, identity, manager, &csr_pem).await,
+            continue;
+        } else {
+            renew_expired(node, identity, manager, &csr_pem).await
         };
         match renewed {
             Ok(renewed) => return adopt(node, identity, &renewed, &managers),

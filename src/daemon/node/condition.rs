@@ -51,7 +51,8 @@ struct Findings {
 
 /// Runs the checks until the node stops.
 pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
-    let (mut looks, mut usage) = (0_u32, RaftUsage::default());
+    let mut looks = 0_u32;
+    let mut usage = RaftUsage::default();
     let mut compaction = CompactionCheck::default();
     while let Some(look) = node.upgrade().map(|node| HostCheck::at(&node, usage)) {
         let with_keys = looks.is_multiple_of(KEYS_EVERY);
@@ -98,9 +99,10 @@ impl HostCheck {
     /// Checks the disk space, and scans for key files if `with_keys` is set. Performs blocking I/O.
     fn carry_out(self, with_keys: bool) -> Findings {
         let mut found = Findings {
-            exposed_keys: match with_keys {
-                true => exposed_keys(&self.root),
-                false => self.before.exposed_keys,
+            exposed_keys: if with_keys {
+                exposed_keys(&self.root)
+            } else {
+                self.before.exposed_keys
             },
             ..Findings::default()
         };
@@ -129,9 +131,10 @@ fn check_disk_space(log: &Path, before: Option<Shortage>) -> Option<Shortage> {
         return None;
     }
     // Root can also use the reserved blocks.
-    let blocks = match Uid::effective().is_root() {
-        true => disk.blocks_free(),
-        false => disk.blocks_available(),
+    let blocks = if Uid::effective().is_root() {
+        disk.blocks_free()
+    } else {
+        disk.blocks_available()
     };
     let room = DiskSpace {
         bytes: blocks.saturating_mul(disk.fragment_size()),
@@ -201,7 +204,8 @@ mod tests {
         fs::write(folder.path().join("notes"), "SWMKEY-1- is how it begins").unwrap();
         assert_eq!(exposed_keys(&root), Vec::<String>::new());
 
-        let (unlock, backup) = (root.join("key"), folder.path().join("backup.key"));
+        let unlock = root.join("key");
+        let backup = folder.path().join("backup.key");
         let instructions = format!("provide the key:\n\n    {}\n", UnlockKey::from_bits([1, 2]));
         fs::write(&unlock, instructions).unwrap();
         fs::write(&backup, BackupKey::new([7; 32]).reveal()).unwrap();

@@ -108,7 +108,8 @@ mod tests {
 
     #[test]
     fn compaction_fails_if_the_log_stays_far_larger_than_the_snapshots() {
-        let (mut check, start) = (CompactionCheck::default(), Instant::now());
+        let mut check = CompactionCheck::default();
+        let start = Instant::now();
         let mut error = |usage, second| check.error(usage, start + Duration::from_secs(second));
         assert_eq!(error(usage(200, 1), 0), None);
         assert_eq!(error(usage(200, 100), 70), None);

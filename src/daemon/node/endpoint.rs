@@ -133,7 +133,8 @@ impl Node {
     {
         let manager = self.manager.subscribe();
         move |connection| {
-            let (manager, serve) = (manager.borrow().clone(), serve.clone());
+            let manager = manager.borrow().clone();
+            let serve = serve.clone();
             Box::pin(async move {
                 match manager {
                     Some(manager) => serve(manager, connection).await,
@@ -151,7 +152,9 @@ impl Node {
         let node = Arc::downgrade(self);
         let limits = Arc::new(NodeRateLimits::new(WORKER_CALL_BURST));
         move |connection| {
-            let (node, admission, limits) = (node.clone(), admission.clone(), limits.clone());
+            let node = node.clone();
+            let admission = admission.clone();
+            let limits = limits.clone();
             let peer = connection.peer().identity.as_ref();
             let worker = peer.filter(|peer| peer.role != CertificateRole::Manager);
             let (at_once, bytes_max) = match (peer, worker) {
@@ -161,8 +164,9 @@ impl Node {
             let worker = worker.and_then(|peer| peer.node_id.parse::<NodeId>().ok());
             Box::pin(async move {
                 serve_calls(connection, at_once, bytes_max, move |peer, request| {
-                    let (node, admission, limits) =
-                        (node.clone(), admission.clone(), limits.clone());
+                    let node = node.clone();
+                    let admission = admission.clone();
+                    let limits = limits.clone();
                     async move {
                         if let Some(worker) = worker {
                             limits.throttle(worker, WORKER_CALL_COST).await;

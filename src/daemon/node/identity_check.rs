@@ -44,7 +44,9 @@ pub(crate) async fn follow(
         () = stopping.cancelled() => return,
         started = manager.wait_for(Option::is_some) => if started.is_err() { return },
     }
-    let (began, mut is_told, mut pause) = (Instant::now(), false, RETRY);
+    let began = Instant::now();
+    let mut has_warned = false;
+    let mut pause = RETRY;
     while let Some(node) = node.upgrade() {
         if *node.introduced.borrow() {
             return;
@@ -62,8 +64,8 @@ pub(crate) async fn follow(
                 node.original.send_replace(Some(addr));
                 return;
             }
-            Some(Found::Nobody) if !is_told && began.elapsed() >= WARN_AFTER => {
-                is_told = true;
+            Some(Found::Nobody) if !has_warned && began.elapsed() >= WARN_AFTER => {
+                has_warned = true;
                 tracing::warn!(
                     addr = %node.settings().advertise,
                     "no other manager can reach this one at its recorded address, so it cannot participate in the \
@@ -97,16 +99,17 @@ impl Node {
         let asked = others
             .iter()
             .map(|it| ask(&self.pool, it.node, &it.addr, &question, ANSWERS_WITHIN));
-        let (mut answers, mut said): (FuturesUnordered<_>, _) = (asked.collect(), None);
+        let mut answers: FuturesUnordered<_> = asked.collect();
+        let mut message = None;
         while let Some(answer) = answers.next().await {
             match answer {
-                Ok(ControlResponse::Found(Found::Nobody)) => said = Some(Found::Nobody),
+                Ok(ControlResponse::Found(Found::Nobody)) => message = Some(Found::Nobody),
                 Ok(ControlResponse::Found(found)) => return Some(found),
                 Ok(other) => tracing::debug!(?other, "identity check failed"),
                 Err(error) => tracing::debug!(%error, "identity check failed"),
             }
         }
-        said
+        message
     }
 
     /// Probes `node` at its recorded address, and compares the start ID found there with the

@@ -86,7 +86,8 @@ impl Node {
             return Err(error);
         }
         self.manager.send_replace(Some(manager.clone()));
-        let (mut published, states) = (manager.store().watch(), self.states.clone());
+        let mut published = manager.store().watch();
+        let states = self.states.clone();
         let stopping = self.stopping.clone();
         self.tracker.spawn_critical(async move {
             loop {

@@ -126,7 +126,8 @@ impl Node {
         let pool = Pool::new(&endpoint, PoolOptions::default());
         let agent = engine.start_agent(id, cluster, disk, &pool, settings.data_path_addr);
         let agent = Arc::new(agent?);
-        let (tracker, stopping) = (TaskTracker::new(), CancellationToken::new());
+        let tracker = TaskTracker::new();
+        let stopping = CancellationToken::new();
         let membership = gossip::start(&agent, &pool, &tracker, &stopping);
         let node = Arc::new(Self {
             id,
@@ -188,7 +189,8 @@ impl Node {
             advertised,
             node.stopping.clone(),
         ));
-        let (standalone, stopping) = (agent.standalone().clone(), node.stopping.clone());
+        let standalone = agent.standalone().clone();
+        let stopping = node.stopping.clone();
         let managers = node.manager_client();
         node.tracker
             .spawn_critical(async move { standalone.run(&managers, stopping).await });
@@ -203,7 +205,8 @@ impl Node {
             original,
         };
         let is_alone = settings.managers.iter().all(|it| it.node == id);
-        let (own, stopping) = (node.manager().filter(|_| is_alone), node.stopping.clone());
+        let own = node.manager().filter(|_| is_alone);
+        let stopping = node.stopping.clone();
         node.tracker.spawn_critical(async move {
             if let Some(own) = own {
                 let ready = until_session_can_open(own, &config.agent);

@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn a_lost_address_is_replaced_by_the_next_one_of_its_interface() {
-        let (old, mut interface) = ("10.0.0.2".parse().unwrap(), None);
+        let old = "10.0.0.2".parse().unwrap();
+        let mut interface = None;
         assert_eq!(
             current(old, &mut interface, &host(&[("10.0.0.2", "eth1")])),
             old
@@ -120,8 +121,10 @@ mod tests {
 
     #[test]
     fn the_original_address_wins_when_it_returns() {
-        let (own, floating) = (("10.0.0.2", "eth0"), ("10.0.0.100", "eth0"));
-        let (mut address, mut origin) = (own.0.parse().unwrap(), None);
+        let own = ("10.0.0.2", "eth0");
+        let floating = ("10.0.0.100", "eth0");
+        let mut address = own.0.parse().unwrap();
+        let mut origin = None;
         for (present, expected) in [
             (&[floating, own][..], own),
             (&[floating], floating),
@@ -134,7 +137,8 @@ mod tests {
 
     #[test]
     fn the_address_of_a_nat_is_kept() {
-        let (public, mut interface) = ("203.0.113.1".parse().unwrap(), None);
+        let public = "203.0.113.1".parse().unwrap();
+        let mut interface = None;
         assert_eq!(
             current(public, &mut interface, &host(&[("10.0.0.2", "eth0")])),
             public

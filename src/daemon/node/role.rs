@@ -57,9 +57,10 @@ pub(crate) async fn follow(
                         failures += 1;
                         if failures >= REPORT_AFTER {
                             // A certificate that is due has its own alert.
-                            match certificate_is_due(&node, wanted.as_deref()) {
-                                true => certificate::report(&node, &error),
-                                false => node.agent.record_attempt(ACTIVITY, Some(&error)),
+                            if certificate_is_due(&node, wanted.as_deref()) {
+                                certificate::report(&node, &error)
+                            } else {
+                                node.agent.record_attempt(ACTIVITY, Some(&error))
                             }
                         }
                         (RETRY * 2_u32.saturating_pow(failures - 1)).min(RETRY_MAX)

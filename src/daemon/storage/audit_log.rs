@@ -105,7 +105,8 @@ fn write(folder: &Path, last: Option<u64>, trail: &AuditLog) -> anyhow::Result<u
         None => settle(&files).with_context(what)?,
     };
     let mut lines = String::new();
-    let (mut first, mut newest) = (None, last);
+    let mut first = None;
+    let mut newest = last;
     for entry in trail.after(last) {
         first.get_or_insert(entry.record.number);
         newest = entry.record.number;
@@ -228,7 +229,8 @@ mod tests {
     #[test]
     fn the_first_line_of_a_file_may_be_torn_too() {
         let folder = tempfile::tempdir().unwrap();
-        let (folder, state) = (folder.path(), state_of(5));
+        let folder = folder.path();
+        let state = state_of(5);
         write(folder, None, state_of(4).trail()).unwrap();
         let next = folder.join(format!("{:020}", 5));
         fs::write(next, "0123").unwrap();

@@ -26,13 +26,13 @@ pub(crate) fn config(body: &[u8]) -> Result<(ConfigSpec, Vec<String>), ApiError>
 
 /// Decodes a config update, which changes the labels. An omitted name or templating driver keeps
 /// its value from `former`.
-pub(crate) fn config_update(body: &[u8], former: &ConfigSpec) -> Result<ConfigSpec, ApiError> {
+pub(crate) fn config_update(body: &[u8], previous: &ConfigSpec) -> Result<ConfigSpec, ApiError> {
     let mut spec = read_config(parse_file(body)?)?;
     if spec.name.is_empty() {
-        spec.name.clone_from(&former.name);
+        spec.name.clone_from(&previous.name);
     }
     if spec.templating.is_none() {
-        spec.templating.clone_from(&former.templating);
+        spec.templating.clone_from(&previous.templating);
     }
     Ok(spec)
 }
@@ -95,13 +95,13 @@ pub(crate) fn secret(body: &[u8]) -> Result<(SecretSpec, Vec<String>), ApiError>
 
 /// Decodes a secret update, which changes the labels. An omitted name or templating driver keeps
 /// its value from `former`.
-pub(crate) fn secret_update(body: &[u8], former: &SecretSpec) -> Result<SecretSpec, ApiError> {
+pub(crate) fn secret_update(body: &[u8], previous: &SecretSpec) -> Result<SecretSpec, ApiError> {
     let mut spec = read_secret(parse_file(body)?)?;
     if spec.name.is_empty() {
-        spec.name.clone_from(&former.name);
+        spec.name.clone_from(&previous.name);
     }
     if spec.templating.is_none() {
-        spec.templating.clone_from(&former.templating);
+        spec.templating.clone_from(&previous.templating);
     }
     Ok(spec)
 }

@@ -25,8 +25,8 @@ pub(crate) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiError> {
     let mut options = create.options;
     // Encryption is on by default. Store the option explicitly, so that listings show it for every
     // network.
-    let said = options.entry(NetworkSpec::ENCRYPTED.to_owned());
-    said.or_insert_with(|| "true".to_owned());
+    let message = options.entry(NetworkSpec::ENCRYPTED.to_owned());
+    message.or_insert_with(|| "true".to_owned());
     let ipam = create.ipam.unwrap_or_default();
     let spec = NetworkSpec {
         name: create.name,

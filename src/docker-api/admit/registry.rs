@@ -82,13 +82,14 @@ pub(crate) fn registry_name(text: &str) -> Result<String, Problem> {
         return Ok("docker.io".to_owned());
     }
     let reference = format!("{name}/image");
-    match image::check_reference(&reference).is_ok() && image::registry(&reference) == name {
-        true => Ok(name.to_owned()),
-        false => Err(problem(
+    if image::check_reference(&reference).is_ok() && image::registry(&reference) == name {
+        Ok(name.to_owned())
+    } else {
+        Err(problem(
             "Name",
             &format!("{text:?}"),
             "expected a registry host as it appears in image names, such as registry.example.com or localhost:5000",
-        )),
+        ))
     }
 }
 

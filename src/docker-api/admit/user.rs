@@ -76,9 +76,10 @@ fn password_problem(password: &str) -> Option<Problem> {
 }
 
 fn require_none(problems: Vec<Problem>) -> Result<(), ApiError> {
-    match problems.is_empty() {
-        true => Ok(()),
-        false => Err(ApiError::invalid("user", problems)),
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(ApiError::invalid("user", problems))
     }
 }
 

@@ -25,7 +25,8 @@ pub(crate) fn webhook(body: &[u8]) -> Result<(String, WebhookSpec), ApiError> {
     let mut value = parse(body)?;
     // Remove the secret and the URL before decoding, because decoding errors quote their input.
     let mut take = |key: &str| value.as_object_mut().and_then(|it| it.remove(key));
-    let (secret, url) = (take("Secret"), take("URL"));
+    let secret = take("Secret");
+    let url = take("URL");
     let req: WebhookCreate = decode(value)?;
     let mut problems: Vec<Problem> = validate_client_name(&req.name).into_iter().collect();
     let url = url.as_ref().and_then(Value::as_str).unwrap_or_default();

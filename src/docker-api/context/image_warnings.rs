@@ -27,7 +27,8 @@ struct Entry {
 impl PendingWarnings {
     /// Stores the warnings for `reference`, the image that the client will write into the spec.
     pub(crate) fn keep(&self, reference: &str, warnings: Vec<String>) {
-        let (image, mut entries) = (key(reference), self.lock());
+        let image = key(reference);
+        let mut entries = self.lock();
         if warnings.is_empty() {
             entries.retain(|entry| entry.image != image);
             return;
@@ -44,7 +45,8 @@ impl PendingWarnings {
 
     /// Removes and returns the warnings of the latest tag resolution that resulted in this image.
     pub(crate) fn take(&self, reference: &str) -> Vec<String> {
-        let (image, mut entries) = (key(reference), self.lock());
+        let image = key(reference);
+        let mut entries = self.lock();
         entries.retain(|entry| entry.at.elapsed() < LIFETIME);
         let position = entries.iter().rposition(|entry| entry.image == image);
         let entry = position.and_then(|position| entries.remove(position));

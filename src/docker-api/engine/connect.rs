@@ -57,9 +57,10 @@ pub(crate) async fn connect(
         ));
     };
     let network = network_of(engine, container).await?;
-    let connected = match tries_loopback {
-        true => network.connect(port, CONNECT_DEADLINE).await,
-        false => network.connect_external(port, CONNECT_DEADLINE).await,
+    let connected = if tries_loopback {
+        network.connect(port, CONNECT_DEADLINE).await
+    } else {
+        network.connect_external(port, CONNECT_DEADLINE).await
     };
     let stream = connected.map_err(|error| {
         ApiError::new(
@@ -97,9 +98,10 @@ async fn network_of(engine: &Engine, container: &str) -> Result<Inside, ApiError
     let pid = process_of(engine, container).await?.ok_or_else(stopped)?;
     let network = Inside::of_process(pid).map_err(|_| stopped())?;
     // If the container has exited in the meantime, its PID may have been reused.
-    match process_of(engine, container).await? == Some(pid) {
-        true => Ok(network),
-        false => Err(stopped()),
+    if process_of(engine, container).await? == Some(pid) {
+        Ok(network)
+    } else {
+        Err(stopped())
     }
 }
 

@@ -313,9 +313,10 @@ impl Engine {
     pub async fn read(&self, response: Response<Body>) -> Result<(StatusCode, Value), EngineError> {
         let status = response.status();
         let bytes = self.read_bytes(response).await?;
-        match bytes.is_empty() {
-            true => Ok((status, Value::Null)),
-            false => Ok((status, self.parse(&bytes)?)),
+        if bytes.is_empty() {
+            Ok((status, Value::Null))
+        } else {
+            Ok((status, self.parse(&bytes)?))
         }
     }
 
@@ -323,7 +324,8 @@ impl Engine {
         &self,
         response: Response<Body>,
     ) -> Result<Vec<u8>, EngineError> {
-        let (mut body, mut bytes) = (response.into_body(), Vec::new());
+        let mut body = response.into_body();
+        let mut bytes = Vec::new();
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| self.broken(error))?;
             bytes.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));

@@ -100,7 +100,7 @@ impl EngineProxy {
     async fn forward_request(&self, mut request: Request<Upload>) -> HandlerResult {
         let uri = request.uri().clone();
         let (version, path) = split_version(uri.path())?;
-        let errand = EngineRequest::read(request.method().as_str(), path).ok_or_else(|| {
+        let engine_request = EngineRequest::read(request.method().as_str(), path).ok_or_else(|| {
             ApiError::new(
                 StatusCode::FORBIDDEN,
                 format!(
@@ -110,11 +110,11 @@ impl EngineProxy {
             )
         })?;
         // Use the full ID, so that the container that was checked is the one that is used.
-        let path = match errand {
+        let path = match engine_request {
             EngineRequest::Load => return reply::ok(&self.measured()?.load()),
             EngineRequest::LoadHistory => return usage::history(self.measured()?, uri.query()),
             EngineRequest::List | EngineRequest::Events => {
-                let query = self.only_ours(errand, uri.query())?;
+                let query = self.only_ours(engine_request, uri.query())?;
                 *request.uri_mut() = format!("{path}?{query}")
                     .parse()
                     .map_err(|error| ApiError::bad_request(format!("invalid query: {error}")))?;
@@ -171,12 +171,12 @@ impl EngineProxy {
     /// Adds filters to a list or event query that restrict it to the containers of tasks.
     fn only_ours(
         &self,
-        errand: EngineRequest<'_>,
+        engine_request: EngineRequest<'_>,
         query: Option<&str>,
     ) -> Result<String, ApiError> {
         let query = Query::parse(query);
         let mut filters = Filters::read(query.get("filters"))?;
-        if errand == EngineRequest::Events {
+        if engine_request == EngineRequest::Events {
             filters.take("type");
             filters.add("type", "container");
         }

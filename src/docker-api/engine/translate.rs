@@ -79,18 +79,20 @@ impl Engine {
                 return reply::json(status, &created);
             }
             Endpoint::ExecStart(id) if gap.lacks(42) && !is_set(&sent, &["Detach"]) => {
-                match is_set(&sent, &["Tty"]) {
-                    true => self.resize("exec", id, &sent),
-                    false => mark_multiplexed(&mut response),
+                if is_set(&sent, &["Tty"]) {
+                    self.resize("exec", id, &sent)
+                } else {
+                    mark_multiplexed(&mut response)
                 }
             }
             Endpoint::ImageList
                 if gap.lacks(43) || gap.lacks(51) || gap.imposes(43) || gap.imposes(44) =>
             {
                 let (status, mut list) = self.read(response).await?;
-                let usage = match gap.lacks(42) && query.loose_flag("shared-size") {
-                    true => Some(self.disk_usage().await?),
-                    false => None,
+                let usage = if gap.lacks(42) && query.loose_flag("shared-size") {
+                    Some(self.disk_usage().await?)
+                } else {
+                    None
                 };
                 images::translate_list(gap, &mut list, usage.as_ref());
                 if gap.lacks(51) {
@@ -150,7 +152,8 @@ impl Engine {
         let Some((rows, columns)) = console_size(settings) else {
             return;
         };
-        let (floor, id) = (ApiVersion::ENGINE_FLOOR, encode(id));
+        let floor = ApiVersion::ENGINE_FLOOR;
+        let id = encode(id);
         let uri = format!("/v{floor}/{kind}/{id}/resize?h={rows}&w={columns}");
         let Ok(request) = self.request(Method::POST, &uri, HeaderMap::new(), empty()) else {
             return;

@@ -29,14 +29,14 @@ pub trait UsageSource: Send + Sync + fmt::Debug {
 }
 
 /// Fetches another node's current usage over a stream to its QUIC endpoint.
-pub async fn load_of(door: Pipe) -> Result<NodeLoad, String> {
-    get(door, "/load").await
+pub async fn load_of(endpoint: Pipe) -> Result<NodeLoad, String> {
+    get(endpoint, "/load").await
 }
 
 /// Fetches another node's usage history.
-pub async fn load_history_of(door: Pipe, want: HistoryQuery) -> Result<LoadHistory, String> {
+pub async fn load_history_of(endpoint: Pipe, want: HistoryQuery) -> Result<LoadHistory, String> {
     let want = serde_json::to_string(&want).map_err(|error| error.to_string())?;
-    get(door, &format!("/load/history?{WANT}={}", encode(&want))).await
+    get(endpoint, &format!("/load/history?{WANT}={}", encode(&want))).await
 }
 
 /// Handles `GET /load/history`.
@@ -47,8 +47,8 @@ pub(crate) fn history(measured: &dyn UsageSource, query: Option<&str>) -> Handle
     reply::ok(&measured.load_history(want))
 }
 
-async fn get<T: DeserializeOwned>(door: Pipe, target: &str) -> Result<T, String> {
-    let answer = fetch(door, target, ANSWER_BYTES_MAX).await?;
+async fn get<T: DeserializeOwned>(endpoint: Pipe, target: &str) -> Result<T, String> {
+    let answer = fetch(endpoint, target, ANSWER_BYTES_MAX).await?;
     serde_json::from_slice(&answer).map_err(|error| format!("invalid response: {error}"))
 }
 
@@ -94,7 +94,8 @@ mod tests {
     fn door(measures: bool) -> Pipe {
         let (ours, theirs) = tokio::io::duplex(256);
         let cluster = ClusterId::from_bits(1);
-        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let stop = CancellationToken::new();
         let mut proxy = EngineProxy::new(EngineAddress::Fake, cluster, tasks, stop);
         if measures {
             proxy = proxy.with_loads(Arc::new(Example));

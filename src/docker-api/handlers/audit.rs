@@ -20,7 +20,8 @@ const USUAL_LIMIT: usize = 100;
 /// Returns the outcome of the write with this idempotency key or operation ID.
 pub(crate) async fn operation(api: &Api, key: &str) -> HandlerResult {
     let state = api.read_unrestricted().await?;
-    let (id, now) = (api.operation_id(key), api.control.now());
+    let id = api.operation_id(key);
+    let now = api.control.now();
     let record = state.trail().find(id).map(|entry| &entry.record);
     if record.is_some_and(|record| !api.caller.may_look_up(record)) {
         return reply::ok(&outcome(&AuditLog::default(), id, now));
@@ -38,12 +39,14 @@ pub(crate) async fn operation(api: &Api, key: &str) -> HandlerResult {
 
 /// Lists the newest matching records, oldest first.
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let (query, now) = (&req.query, api.control.now());
+    let query = &req.query;
+    let now = api.control.now();
     let time = |name: &str| match query.get(name).unwrap_or_default() {
         "" => Ok(None),
         text => instant(text, now).map(Some),
     };
-    let (since, until) = (time("since")?, time("until")?);
+    let since = time("since")?;
+    let until = time("until")?;
     let by = query.get("by").unwrap_or_default();
     let limit = match query.get("limit").unwrap_or_default() {
         "" => USUAL_LIMIT,

@@ -48,7 +48,8 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
         }
         Err(error) => return Err(error.into()),
     };
-    let (term, now) = (api.control.consensus().term, api.control.now());
+    let term = api.control.consensus().term;
+    let now = api.control.now();
     let writer = compute::in_place(|| BackupWriter::new(&state, term, now));
     let writer = writer.map_err(|error| failed("write", &error))?;
     let (sender, response) = chunked::response("application/octet-stream");
@@ -198,9 +199,10 @@ struct BodyWriter {
 impl Write for BodyWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sending = self.sender.send(Bytes::copy_from_slice(bytes));
-        match self.runtime.block_on(sending) {
-            true => Ok(bytes.len()),
-            false => Err(io::Error::other("the client stopped reading")),
+        if self.runtime.block_on(sending) {
+            Ok(bytes.len())
+        } else {
+            Err(io::Error::other("the client stopped reading"))
         }
     }
 

@@ -110,9 +110,10 @@ pub(crate) fn address(api: &Api, cluster: &Cluster) -> Option<String> {
         }
     };
     let host = remote.names.first().cloned().unwrap_or(own);
-    Some(match host.contains(':') {
-        true => format!("[{host}]:{}", remote.port),
-        false => format!("{host}:{}", remote.port),
+    Some(if host.contains(':') {
+        format!("[{host}]:{}", remote.port)
+    } else {
+        format!("{host}:{}", remote.port)
     })
 }
 

@@ -64,9 +64,10 @@ fn patient(node: &Node) -> TargetNode {
 }
 
 async fn report(api: &Api, patient: TargetNode, mend: bool) -> NodeReport {
-    let examined = match patient.is_down {
-        true => Err("the node is down".to_owned()),
-        false => api.control.examine(patient.node, &patient.addr, mend).await,
+    let examined = if patient.is_down {
+        Err("the node is down".to_owned())
+    } else {
+        api.control.examine(patient.node, &patient.addr, mend).await
     };
     let (mut examination, error) = match examined {
         Ok(examination) => (examination, String::new()),

@@ -32,11 +32,11 @@ pub(crate) trait FileResource:
     /// Decodes and validates a new spec, and returns it with its warnings.
     fn admitted(body: &[u8]) -> Result<(Self, Vec<String>), ApiError>;
     /// Decodes an update of the labels. Omitted fields keep their values.
-    fn admitted_update(body: &[u8], former: &Self) -> Result<Self, ApiError>;
+    fn admitted_update(body: &[u8], previous: &Self) -> Result<Self, ApiError>;
 
     fn create(id: Self::Id, spec: Box<Self>) -> Op;
     fn update(id: Self::Id, version: u64, spec: Box<Self>) -> Op;
-    fn renew(former: Self::Id, version: u64, id: Self::Id, spec: Box<Self>) -> Op;
+    fn renew(previous: Self::Id, version: u64, id: Self::Id, spec: Box<Self>) -> Op;
     fn remove(id: Self::Id) -> Op;
 }
 
@@ -84,7 +84,7 @@ pub(crate) async fn renew<S: FileResource>(
     name: &str,
 ) -> HandlerResult {
     let version = req.query.version(S::KIND.word())?;
-    let former = S::find(&*api.read().await?, name)?.id;
+    let previous = S::find(&*api.read().await?, name)?.id;
     let (spec, warnings) = S::admitted(&req.body)?;
     // Running services receive the new payload immediately, so a probable mistake is an error
     // instead of a warning.
@@ -95,7 +95,7 @@ pub(crate) async fn renew<S: FileResource>(
         )));
     }
     let id = S::id(api.control.fresh_id());
-    api.propose(S::renew(former, version, id, Box::new(spec)))
+    api.propose(S::renew(previous, version, id, Box::new(spec)))
         .await?;
     renewed::<S>(&api.local_state(), &id.to_string())
 }
@@ -143,8 +143,8 @@ impl FileResource for ConfigSpec {
     fn admitted(body: &[u8]) -> Result<(Self, Vec<String>), ApiError> {
         admit::config(body)
     }
-    fn admitted_update(body: &[u8], former: &Self) -> Result<Self, ApiError> {
-        admit::config_update(body, former)
+    fn admitted_update(body: &[u8], previous: &Self) -> Result<Self, ApiError> {
+        admit::config_update(body, previous)
     }
     fn create(id: ConfigId, spec: Box<Self>) -> Op {
         Op::CreateConfig { id, spec }
@@ -182,8 +182,8 @@ impl FileResource for SecretSpec {
     fn admitted(body: &[u8]) -> Result<(Self, Vec<String>), ApiError> {
         admit::secret(body)
     }
-    fn admitted_update(body: &[u8], former: &Self) -> Result<Self, ApiError> {
-        admit::secret_update(body, former)
+    fn admitted_update(body: &[u8], previous: &Self) -> Result<Self, ApiError> {
+        admit::secret_update(body, previous)
     }
     fn create(id: SecretId, spec: Box<Self>) -> Op {
         Op::CreateSecret { id, spec }

@@ -90,18 +90,18 @@ async fn history(
     let nodes = nodes.filter_map(|id| state.node(id).cloned());
     let nodes: Vec<Arc<Node>> = nodes.filter(|node| node.responds()).collect();
     let req = futures::stream::iter(nodes).map(|node| async move {
-        let told = api.control.load_history(node.id, &node.addr, want).await;
-        (node.id, told)
+        let reported = api.control.load_history(node.id, &node.addr, want).await;
+        (node.id, reported)
     });
-    let told: Vec<_> = req.buffer_unordered(AT_ONCE).collect().await;
+    let reported: Vec<_> = req.buffer_unordered(AT_ONCE).collect().await;
     let mut history = LoadHistory {
         since,
         step_s,
         steps: Vec::new(),
     };
-    for (node, told) in told {
-        match told {
-            Ok(told) => history.add(&told),
+    for (node, reported) in reported {
+        match reported {
+            Ok(reported) => history.add(&reported),
             Err(why) => {
                 missing.entry(node).or_insert(why);
             }
@@ -112,7 +112,8 @@ async fn history(
 
 impl Scope {
     fn read(state: &State, query: &Query) -> Result<Self, ApiError> {
-        let (node, service) = (query.get("node"), query.get("service"));
+        let node = query.get("node");
+        let service = query.get("service");
         let task = query.get("task");
         match (query.strict_flag("nodes")?, node, service, task) {
             (false, None, None, None) => Ok(Self::All),
@@ -182,9 +183,10 @@ impl Span {
 
     fn new(since: Timestamp, now: Timestamp, step_s: Option<u64>) -> Self {
         let length_s = (now - since).to_std().as_secs().min(REMEMBERED_S);
-        let unit_s = match length_s > DETAILED_S {
-            true => MINUTE_S,
-            false => WINDOW_S,
+        let unit_s = if length_s > DETAILED_S {
+            MINUTE_S
+        } else {
+            WINDOW_S
         };
         let wanted_s = step_s.unwrap_or(length_s / STEPS);
         let step_s = wanted_s
@@ -216,12 +218,12 @@ fn report(state: &State, loads: &Loads, scope: Scope) -> LoadReport {
             let Some(task) = state.task(load.task).filter(|task| scope.includes(task)) else {
                 continue;
             };
-            let told = task_usage(state, task, &node, &load.usage);
+            let reported = task_usage(state, task, &node, &load.usage);
             let service = services.entry(task.service);
-            let service = service.or_insert_with(|| no_usage(task.service, &told.service));
+            let service = service.or_insert_with(|| no_usage(task.service, &reported.service));
             service.tasks += 1;
             service.usage.add(&load.usage);
-            tasks.push(told);
+            tasks.push(reported);
         }
     }
     add_traffic(&mut services, state, loads, scope);

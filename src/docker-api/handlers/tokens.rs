@@ -47,10 +47,8 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
             create.label.len()
         )));
     }
-    let (id, now) = (
-        TokenId::from_bits(api.control.fresh_id()),
-        api.control.cluster_time(&api.control.local_state()),
-    );
+    let id = TokenId::from_bits(api.control.fresh_id());
+    let now = api.control.cluster_time(&api.control.local_state());
     let token = JoinToken {
         id,
         label: create.label,

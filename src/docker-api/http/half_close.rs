@@ -18,7 +18,7 @@ use crate::Body;
 
 /// Time allowed for responding after a half-close. It is short, because the client may have
 /// disconnected entirely.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WAIT_LIMIT: Duration = Duration::from_secs(5);
 
 /// Tracks whether a connection's request is being handled.
 #[derive(Debug, Clone, Default)]
@@ -99,11 +99,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for HalfCloseStream<S> {
         if !has_ended || !waits {
             return read;
         }
-        let patience = this
+        let time_limit = this
             .patience
-            .get_or_insert_with(|| Box::pin(sleep(PATIENCE)));
+            .get_or_insert_with(|| Box::pin(sleep(WAIT_LIMIT)));
         // No other waker is needed, because this same task produces the response.
-        patience.as_mut().poll(context).map(Ok)
+        time_limit.as_mut().poll(context).map(Ok)
     }
 }
 

@@ -26,8 +26,8 @@ pub(crate) fn request_id<B>(request: &Request<B>, control: &dyn Control) -> Head
 }
 
 /// Adds the common headers. Responses from the engine get them too.
-pub(crate) fn add_headers(headers: &mut HeaderMap, standing: &LocalNodeState, id: HeaderValue) {
-    let part = match standing {
+pub(crate) fn add_headers(headers: &mut HeaderMap, node_state: &LocalNodeState, id: HeaderValue) {
+    let part = match node_state {
         LocalNodeState::Inactive => "inactive",
         LocalNodeState::Pending => "pending",
         LocalNodeState::Locked => "locked",

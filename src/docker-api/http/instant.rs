@@ -53,10 +53,8 @@ fn ago(text: &str) -> Option<i64> {
 
 /// Formats a timestamp for an engine: Unix time in seconds, with nine decimal places.
 pub(crate) fn seconds(at: Timestamp) -> String {
-    let (seconds, nanos) = (
-        at.0.div_euclid(1_000_000_000),
-        at.0.rem_euclid(1_000_000_000),
-    );
+    let seconds = at.0.div_euclid(1_000_000_000);
+    let nanos = at.0.rem_euclid(1_000_000_000);
     format!("{seconds}.{nanos:09}")
 }
 

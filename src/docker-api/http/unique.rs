@@ -103,8 +103,8 @@ mod tests {
         assert_eq!(value, serde_json::from_str::<Value>(text).unwrap());
         for text in [r#"{"a":1,"a":1}"#, r#"[{"b":{"a":1,"c":[],"a":2}}]"#] {
             let error = serde_json::from_str::<Unique>(text).unwrap_err();
-            let said = error.to_string();
-            assert!(said.starts_with("duplicate key \"a\""), "{said}");
+            let message = error.to_string();
+            assert!(message.starts_with("duplicate key \"a\""), "{message}");
         }
     }
 }

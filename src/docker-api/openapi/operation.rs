@@ -212,9 +212,10 @@ impl Operation {
 
     pub(super) fn render(&self, request: &Request, schemas: &mut SchemaGenerator) -> Value {
         let named = request.named().map(|(name, is_long)| {
-            let description = match is_long {
-                true => "Name or ID. The name may contain slashes.",
-                false => "Name or ID.",
+            let description = if is_long {
+                "Name or ID. The name may contain slashes."
+            } else {
+                "Name or ID."
             };
             let schema = json!({"type": "string", "minLength": 1});
             json!({"name": name, "in": "path", "required": true, "description": description, "schema": schema})

@@ -72,9 +72,10 @@ impl Request {
                 })
                 .collect(),
         };
-        match (0..words.len()).any(is_verb) {
-            true => Verb::ALL.map(|(word, _)| request(word)).to_vec(),
-            false => vec![request("")],
+        if (0..words.len()).any(is_verb) {
+            Verb::ALL.map(|(word, _)| request(word)).to_vec()
+        } else {
+            vec![request("")]
         }
     }
 

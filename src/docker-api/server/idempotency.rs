@@ -76,9 +76,10 @@ pub(crate) async fn once(
         }
     }
     let answer = handler.await;
-    match write.has_key() && write.lost_race() {
-        true => replay(&api.control.local_state()).unwrap_or(answer),
-        false => answer,
+    if write.has_key() && write.lost_race() {
+        replay(&api.control.local_state()).unwrap_or(answer)
+    } else {
+        answer
     }
 }
 
@@ -91,19 +92,20 @@ const fn is_about_networks(route: &Route) -> bool {
 
 /// Reads the idempotency key. Surrounding quotes are part of the header's standard syntax.
 fn key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
-    let Some(said) = headers.get(IDEMPOTENCY_KEY) else {
+    let Some(message) = headers.get(IDEMPOTENCY_KEY) else {
         return Ok(None);
     };
-    let key = String::from_utf8_lossy(said.as_bytes());
+    let key = String::from_utf8_lossy(message.as_bytes());
     let key = key.trim_matches('"');
     let fits =
         (1..=MAX_KEY_BYTES).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
-    match fits {
-        true => Ok(Some(key.to_owned())),
-        false => Err(ApiError::bad_request(format!(
+    if fits {
+        Ok(Some(key.to_owned()))
+    } else {
+        Err(ApiError::bad_request(format!(
             "invalid Idempotency-Key: got {} bytes, expected 1 to {MAX_KEY_BYTES} printable ASCII characters without spaces",
             key.len()
-        ))),
+        )))
     }
 }
 

@@ -85,7 +85,8 @@ pub fn start(
     engine: EngineAddress,
     front: Arc<dyn UiHandler>,
 ) -> (InProcessClient, impl Future<Output = ()>) {
-    let (tasks, shutdown) = (TaskTracker::new(), request.shutdown.clone());
+    let tasks = TaskTracker::new();
+    let shutdown = request.shutdown.clone();
     let api = Api {
         request,
         engine: Arc::new(Engine::new(engine, tasks.clone(), shutdown.clone())),
@@ -225,7 +226,8 @@ async fn answer(
         path = %request.uri().path(),
     );
     let req = crate::http::request_metrics::request_labels(request.method(), request.uri().path());
-    let (began, begin) = (Instant::now(), api.control.now());
+    let began = Instant::now();
+    let begin = api.control.now();
     let write = idempotency::write_of(&request, &api);
     let known = write.clone().ok().flatten();
     let work = async {

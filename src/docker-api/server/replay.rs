@@ -31,7 +31,8 @@ pub(crate) fn repeat(
     {
         return Err(api.conceal_rejection(refused.clone()).into());
     }
-    let (id, state) = (record.object.clone(), &api.restrict(whole.clone()));
+    let id = record.object.clone();
+    let state = &api.restrict(whole.clone());
     let named = || Created {
         id: record.name.clone(),
         warnings: Vec::new(),

@@ -58,9 +58,10 @@ async fn get(location: Location, headers: &[(&str, &str)]) -> Result<(), String>
     let connect = |_| async move {
         let (client, server) = tokio::io::duplex(1 << 16);
         tokio::spawn(async move {
-            let server: Pipe = match tls {
-                true => Box::new(acceptor().accept(server).await.unwrap()),
-                false => Box::new(server),
+            let server: Pipe = if tls {
+                Box::new(acceptor().accept(server).await.unwrap())
+            } else {
+                Box::new(server)
             };
             let builder = http1::Builder::new();
             let serving = builder.serve_connection(TokioIo::new(server), service_fn(respond));

@@ -38,9 +38,10 @@ impl Credentials {
             ));
         };
         let token = verify_token(text.trim(), state)?;
-        match token.audiences.is_empty() || token.audiences.iter().any(|it| it == ISSUER) {
-            true => Ok(Self::Token(token)),
-            false => Err(unauthorized("the token is for another audience")),
+        if token.audiences.is_empty() || token.audiences.iter().any(|it| it == ISSUER) {
+            Ok(Self::Token(token))
+        } else {
+            Err(unauthorized("the token is for another audience"))
         }
     }
 

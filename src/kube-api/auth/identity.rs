@@ -97,7 +97,8 @@ impl Identity {
             "" => "at the cluster scope".to_owned(),
             _ => format!("in the namespace {namespace:?}"),
         };
-        let (user, path) = (&self.name, joined(resource, "/", subresource));
+        let user = &self.name;
+        let path = joined(resource, "/", subresource);
         let mut status = forbidden(format!(
             "{object} is forbidden: User {user:?} cannot {verb} resource {path:?} in API group {group:?} {scope}"
         ));

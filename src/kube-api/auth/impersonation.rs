@@ -16,7 +16,8 @@ pub(super) struct Impersonation {
 
 impl Impersonation {
     pub(super) fn of(headers: &HeaderMap) -> Result<Option<Self>, Status> {
-        let (mut user, mut groups) = (None, Vec::new());
+        let mut user = None;
+        let mut groups = Vec::new();
         for (name, value) in headers {
             let value = || String::from_utf8_lossy(value.as_bytes()).into_owned();
             match name.as_str().strip_prefix("impersonate-") {
@@ -45,7 +46,8 @@ impl Impersonation {
         rbac: &Rbac,
         state: &State,
     ) -> Result<Identity, Status> {
-        let (admin, user) = (&sender.name, &self.user);
+        let admin = &sender.name;
+        let user = &self.user;
         if !sender.subject.as_ref().is_some_and(|it| rbac.is_admin(it)) {
             return Err(forbidden(format!(
                 "users {user:?} is forbidden: User {admin:?} cannot impersonate resource \"users\" \

@@ -32,7 +32,8 @@ pub(super) async fn one(call: &Call<'_>, params: &mut Params) -> Result<Answer, 
     if done.outcome != Outcome::Removed || returns_object {
         return Ok(call.answer(200, done.object).with_warnings(done.warnings));
     }
-    let (resource, uid) = (call.resource, meta(&done.object, "uid"));
+    let resource = call.resource;
+    let uid = meta(&done.object, "uid");
     let mut details = json!({"name": call.path.name, "kind": resource.plural, "uid": uid});
     if !resource.group.is_empty() {
         set(&mut details, &["group"], resource.group.as_str().into());
@@ -51,7 +52,8 @@ pub(super) async fn collection(
             "resourceVersionMatch=Exact is not supported for deleting a collection",
         ));
     }
-    let (state, resource) = (&call.state, call.resource);
+    let state = &call.state;
+    let resource = call.resource;
     let find = || swarmr_kube_view::list(state, resource, call.path.scope(), &list.filter);
     let objects = compute::run(find).await;
     let names: Vec<String> = objects.iter().map(|it| meta(it, "name").into()).collect();
@@ -95,7 +97,8 @@ fn options(call: &Call<'_>, params: &mut Params) -> Result<DeleteOptions, Status
 }
 
 async fn remove(call: &Call<'_>, name: &str, options: &DeleteOptions) -> Result<Plan, Status> {
-    let (resource, namespace) = (call.resource, &call.path.namespace);
+    let resource = call.resource;
+    let namespace = &call.path.namespace;
     let transaction = Transaction {
         name,
         ..call.transaction(options.is_dry_run)

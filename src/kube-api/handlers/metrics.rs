@@ -18,7 +18,8 @@ pub(super) async fn loads(call: &Call<'_>) -> Result<Loads, Status> {
 }
 
 pub(super) async fn read(call: &Call<'_>, list: Option<ListOptions>) -> Result<Answer, Status> {
-    let (loads, now) = (loads(call).await?, call.now());
+    let loads = loads(call).await?;
+    let now = call.now();
     let mut objects = compute::run(|| match call.resource.kind {
         Kind::NodeMetrics => metrics::nodes(&call.state, &loads, now),
         _ => metrics::pods(&call.state, &loads, call.path.scope(), now),

@@ -106,7 +106,8 @@ impl Call<'_> {
 
     /// Returns the view of the object that the path names.
     fn view(&self, state: &State) -> Result<Value, Status> {
-        let (namespace, name) = (&self.path.namespace, &self.path.name);
+        let namespace = &self.path.namespace;
+        let name = &self.path.name;
         swarmr_kube_view::get(state, self.resource, namespace, name).ok_or_else(|| self.not_found())
     }
 
@@ -140,7 +141,8 @@ impl Call<'_> {
     /// Fills in those that it lacks, except for the name.
     fn locate(&self, resource: &Resource, object: &mut Value) -> Result<(), Status> {
         check_type(resource, object)?;
-        let (namespace, name) = (meta(object, "namespace"), meta(object, "name"));
+        let namespace = meta(object, "namespace");
+        let name = meta(object, "name");
         if self.resource.namespaced && !namespace.is_empty() && namespace != self.path.namespace {
             return Err(Status::bad_request(
                 "the namespace of the provided object does not match the namespace sent on the request",
@@ -159,7 +161,8 @@ impl Call<'_> {
 
 /// Checks an object's `apiVersion` and `kind`, and fills in missing ones.
 fn check_type(resource: &Resource, object: &mut Value) -> Result<(), Status> {
-    let (kind, version) = (&resource.kind_name, resource.api_version());
+    let kind = &resource.kind_name;
+    let version = resource.api_version();
     if !object.is_object() {
         let why = format!("the request body must be an object of kind {kind}");
         return Err(Status::bad_request(why));

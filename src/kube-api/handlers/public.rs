@@ -25,8 +25,10 @@ pub(crate) async fn health(api: &Api, path: &str, params: &mut Params) -> Option
     if !only.is_empty() && !checks.contains(&only) {
         return Some(plain(404, format!("no such check: {only}\n")));
     }
-    let (excluded, is_verbose) = (params.all("exclude"), !params.all("verbose").is_empty());
-    let (mut report, mut is_healthy) = (String::new(), true);
+    let excluded = params.all("exclude");
+    let is_verbose = !params.all("verbose").is_empty();
+    let mut report = String::new();
+    let mut is_healthy = true;
     for check in checks.iter().filter(|it| only.is_empty() || **it == only) {
         let result = match *check {
             _ if excluded.iter().any(|it| it == check) => Ok("excluded: ok"),
@@ -64,14 +66,13 @@ fn typed(content_type: &'static str, body: String) -> Response {
 /// Returns an OpenAPI v2 document without content. kubectl requires one for files that hold a
 /// `List`, and uses v3 for everything else.
 pub(crate) fn openapi_v2(accept: &str) -> Response {
-    match accept.contains("protobuf") {
-        true => typed(OPENAPI_V2, String::new()),
-        false => {
-            let info =
-                serde_json::json!({"title": "Kubernetes", "version": swarmr_kube_model::VERSION});
-            let document = serde_json::json!({"swagger": "2.0", "info": info, "paths": {}});
-            typed("application/json", document.to_string())
-        }
+    if accept.contains("protobuf") {
+        typed(OPENAPI_V2, String::new())
+    } else {
+        let info =
+            serde_json::json!({"title": "Kubernetes", "version": swarmr_kube_model::VERSION});
+        let document = serde_json::json!({"swagger": "2.0", "info": info, "paths": {}});
+        typed("application/json", document.to_string())
     }
 }
 
@@ -80,13 +81,12 @@ pub(crate) async fn describe(
     path: &str,
     params: &mut Params,
 ) -> Result<Answer, Status> {
-    let answer = match path.starts_with("/openapi/") {
-        true => {
-            // It only distinguishes cached copies.
-            params.text("hash");
-            compute::run(|| Some(Answer::new(200, &registry.openapi(path)?))).await
-        }
-        false => registry.discovery(path).map(|it| Answer::new(200, &it)),
+    let answer = if path.starts_with("/openapi/") {
+        // It only distinguishes cached copies.
+        params.text("hash");
+        compute::run(|| Some(Answer::new(200, &registry.openapi(path)?))).await
+    } else {
+        registry.discovery(path).map(|it| Answer::new(200, &it))
     };
     answer.ok_or_else(error::unknown_path)
 }

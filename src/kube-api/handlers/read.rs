@@ -18,7 +18,9 @@ pub(super) async fn get(call: &Call<'_>) -> Result<Answer, Status> {
 }
 
 pub(super) async fn list(call: &Call<'_>, options: &ListOptions) -> Result<Answer, Status> {
-    let (resource, scope, filter) = (call.resource, call.path.scope(), &options.filter);
+    let resource = call.resource;
+    let scope = call.path.scope();
+    let filter = &options.filter;
     let (state, version) = match options.version.filter(|_| options.is_exact) {
         Some(version) if version / 2 != call.state.index() => {
             let state = state_at(call.api, version / 2);
@@ -34,7 +36,8 @@ pub(super) async fn list(call: &Call<'_>, options: &ListOptions) -> Result<Answe
         && !needs_conversion(resource)
         && resource.kind != Kind::HorizontalPodAutoscaler
     {
-        let (api_version, kind) = (json!(resource.api_version()), json!(resource.list_kind()));
+        let api_version = json!(resource.api_version());
+        let kind = json!(resource.list_kind());
         let mut json = format!(
             r#"{{"kind":{kind},"apiVersion":{api_version},"metadata":{{"resourceVersion":"{version}"}},"items":"#
         )
@@ -42,7 +45,8 @@ pub(super) async fn list(call: &Call<'_>, options: &ListOptions) -> Result<Answe
         compute::run(|| swarmr_kube_view::write_items(&state, resource, scope, filter, &mut json))
             .await;
         json.push(b'}');
-        let (code, warnings) = (200, Vec::new());
+        let code = 200;
+        let warnings = Vec::new();
         return Ok(Answer {
             code,
             json,

@@ -27,7 +27,8 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
     let options = call.write_options(params, false)?;
     let mut attempt = Attempt::default();
     let mut review = call.object(call.resource, &options, &mut attempt)?;
-    let (spec, identity) = (&review["spec"], &call.identity);
+    let spec = &review["spec"];
+    let identity = &call.identity;
     let status = match call.resource.kind {
         Kind::SelfSubjectReview => {
             json!({"userInfo": {"username": identity.name, "groups": identity.groups()}})
@@ -58,7 +59,8 @@ fn access(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
         let error = FieldError::invalid(format!("spec.{field}"), &spec[field], why);
         Err(Status::invalid(call.resource, "", vec![error]))
     };
-    let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
+    let resource = &spec["resourceAttributes"];
+    let path = &spec["nonResourceAttributes"];
     if resource.is_null() == path.is_null() {
         let why = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
         return invalid("resourceAttributes", why);
@@ -79,7 +81,8 @@ fn access(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
         );
     }
     let rbac = call.api.rbac(&call.state);
-    let (user, groups) = (text(&spec["user"]), strings(&spec["groups"]));
+    let user = text(&spec["user"]);
+    let groups = strings(&spec["groups"]);
     let allowed = match call.resource.kind {
         Kind::SelfSubjectAccessReview => call.identity.allows(&rbac, &attributes),
         _ if user.is_empty() && groups.is_empty() => {
@@ -91,7 +94,8 @@ fn access(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
 }
 
 fn token(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
-    let (state, text) = (&call.state, text(&spec["token"]));
+    let state = &call.state;
+    let text = text(&spec["token"]);
     if text.is_empty() {
         let why = "token is required for TokenReview in authentication";
         return Err(Status::bad_request(why));
@@ -100,9 +104,12 @@ fn token(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
     let Ok(token) = verify_token(text, state) else {
         return refused("invalid bearer token");
     };
-    let or_api = |audiences: Vec<String>| match audiences.is_empty() {
-        true => vec![ISSUER.to_owned()],
-        false => audiences,
+    let or_api = |audiences: Vec<String>| {
+        if audiences.is_empty() {
+            vec![ISSUER.to_owned()]
+        } else {
+            audiences
+        }
     };
     let wanted = or_api(strings(&spec["audiences"]));
     let mut audiences = or_api(token.audiences.clone());

@@ -19,7 +19,8 @@ pub(super) async fn write(call: &Call<'_>, params: &mut Params) -> Result<Answer
         .then(|| call.patch_type())
         .transpose()?;
     let options = call.write_options(params, kind == Some(PatchType::Apply))?;
-    let (parent, resource) = (call.resource, Kind::Scale.resource());
+    let parent = call.resource;
+    let resource = Kind::Scale.resource();
     let plan = write::run(call, &options, |state, attempt| {
         let current = call.current(state).ok_or_else(|| call.not_found())?;
         let before = scale_of(parent, &current.stored)?;
@@ -42,7 +43,8 @@ pub(super) async fn write(call: &Call<'_>, params: &mut Params) -> Result<Answer
                 let mut own = json!({"apiVersion": parent.api_version(), "kind": parent.kind_name});
                 set_meta(&mut own, "name", call.path.name.as_str());
                 set(&mut own, &path, json!(replicas));
-                let (before, manager) = (Some(current.requested()), &update.manager);
+                let before = Some(current.requested());
+                let manager = &update.manager;
                 managed::apply(parent, before, &own, manager, options.force)?
             }
             _ => {

@@ -84,10 +84,8 @@ pub(crate) async fn connect(
     let task = task_of(&call.state, &call.path.namespace, &name)?;
     if subresource != "log" {
         check_entry(call, &task, &name)?;
-        let (by, pod) = (
-            call.context.caller.name(),
-            format!("{}/{name}", call.path.namespace),
-        );
+        let by = call.context.caller.name();
+        let pod = format!("{}/{name}", call.path.namespace);
         tracing::info!(target: "swarmr::audit", by, pod, subresource, "connected to a pod");
     }
     let guard = supervise(call.api, permit, revoked);
@@ -143,7 +141,8 @@ fn endpoint(call: &Call<'_>, service: &str, port: &str) -> Result<(String, Strin
             swarmr_kube_view::get(&call.state, kind.resource(), &call.path.namespace, service);
         view.ok_or_else(|| Status::not_found(kind.resource(), service))
     };
-    let (view, endpoints) = (get(Kind::Service)?, get(Kind::Endpoints)?);
+    let view = get(Kind::Service)?;
+    let endpoints = get(Kind::Endpoints)?;
     let number = port.parse::<u64>().ok();
     let mut ports = items(&view["spec"]["ports"]).iter();
     let wanted = ports.find(|it| match number {
@@ -177,7 +176,8 @@ fn check_entry(call: &Call<'_>, task: &Task, name: &str) -> Result<(), Status> {
     let Some(workload) = call.state.spec_of(task).and_then(|it| it.workload()) else {
         return Ok(());
     };
-    let (rbac, namespace) = (call.api.rbac(&call.state), &call.path.namespace);
+    let rbac = call.api.rbac(&call.state);
+    let namespace = &call.path.namespace;
     let checked = (call.identity).require_account(&rbac, namespace, account_of(workload));
     checked.map_err(|why| Status::forbidden(Kind::Pod.resource(), name, why))
 }
@@ -186,7 +186,8 @@ fn check_entry(call: &Call<'_>, task: &Task, name: &str) -> Result<(), Status> {
 fn supervise(api: &Arc<Api>, permit: Permit, revoked: CancellationToken) -> StreamGuard {
     let ended = CancellationToken::new();
     let guard = StreamGuard(Arc::new(ended.clone().drop_guard()), revoked.clone());
-    let (tasks, api) = (&api.tasks, api.clone());
+    let tasks = &api.tasks;
+    let api = api.clone();
     let supervising = async move {
         let mut states = api.context.control.watch_state();
         while permit.check(&api, &api.local_state()).is_ok() && !api.stop.is_cancelled() {

@@ -18,11 +18,10 @@ const MAX_SECONDS: i64 = 1 << 32;
 const LIFETIME_SECONDS_MAX: i64 = 24 * 3600;
 
 pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
-    let (resource, options) = (
-        Kind::TokenRequest.resource(),
-        call.write_options(params, false)?,
-    );
-    let (namespace, name) = (&call.path.namespace, &call.path.name);
+    let resource = Kind::TokenRequest.resource();
+    let options = call.write_options(params, false)?;
+    let namespace = &call.path.namespace;
+    let name = &call.path.name;
     let decoded = call.decode(&Budget::default())?;
     let mut request = decoded.value;
     check_type(resource, &mut request)?;
@@ -36,9 +35,10 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
     let seconds = request["spec"]["expirationSeconds"].as_i64();
     let seconds = seconds.unwrap_or(DEFAULT_SECONDS);
     if !(MIN_SECONDS..=MAX_SECONDS).contains(&seconds) {
-        let why = match seconds < MIN_SECONDS {
-            true => "may not specify a duration less than 10 minutes",
-            false => "may not specify a duration larger than 2^32 seconds",
+        let why = if seconds < MIN_SECONDS {
+            "may not specify a duration less than 10 minutes"
+        } else {
+            "may not specify a duration larger than 2^32 seconds"
         };
         let error = FieldError::invalid("spec.expirationSeconds", &json!(seconds), why);
         return Err(invalid(error));
@@ -68,13 +68,13 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
     };
     let key = call.state.token_key();
     let key = key.ok_or_else(|| error::internal("the key for tokens is missing".to_owned()))?;
-    let token = match options.is_dry_run {
-        true => String::new(),
-        false => {
-            let (by, account) = (call.context.caller.name(), format!("{namespace}/{name}"));
-            tracing::info!(target: "swarmr::audit", by, account, seconds, "issued a token");
-            token.sign(key)
-        }
+    let token = if options.is_dry_run {
+        String::new()
+    } else {
+        let by = call.context.caller.name();
+        let account = format!("{namespace}/{name}");
+        tracing::info!(target: "swarmr::audit", by, account, seconds, "issued a token");
+        token.sign(key)
     };
     let metadata =
         json!({"name": name, "namespace": namespace, "creationTimestamp": time::format(now)});
@@ -89,8 +89,10 @@ fn bound_task(call: &Call<'_>, reference: &Value) -> Result<Option<TaskId>, Stat
     if reference.is_null() {
         return Ok(None);
     }
-    let (state, pods) = (&call.state, Kind::Pod.resource());
-    let (name, uid) = (text(&reference["name"]), text(&reference["uid"]));
+    let state = &call.state;
+    let pods = Kind::Pod.resource();
+    let name = text(&reference["name"]);
+    let uid = text(&reference["uid"]);
     if reference["kind"] != "Pod" {
         let error =
             FieldError::unsupported("spec.boundObjectRef.kind", &reference["kind"], &["Pod"]);
@@ -104,11 +106,12 @@ fn bound_task(call: &Call<'_>, reference: &Value) -> Result<Option<TaskId>, Stat
         return Err(Status::conflict(pods, name, why));
     }
     let workload = state.spec_of(&task).and_then(|it| it.workload());
-    match workload.is_some_and(|it| super::streams::account_of(it) == call.path.name) {
-        true => Ok(Some(task.id)),
-        false => Err(Status::bad_request(format!(
+    if workload.is_some_and(|it| super::streams::account_of(it) == call.path.name) {
+        Ok(Some(task.id))
+    } else {
+        Err(Status::bad_request(format!(
             "cannot bind token for serviceaccount {:?} to pod running with different serviceaccount name",
             call.path.name
-        ))),
+        )))
     }
 }

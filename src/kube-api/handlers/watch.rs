@@ -104,7 +104,8 @@ struct Watch {
 
 impl Watch {
     fn add_all(&mut self, state: &State) {
-        let (namespace, now) = (self.namespace.as_deref(), self.now(state));
+        let namespace = self.namespace.as_deref();
+        let now = self.now(state);
         for object in swarmr_kube_view::list(state, &self.resource, namespace, &self.filter) {
             let object = self.format.object(&self.resource, object, now);
             self.add("ADDED", &object);
@@ -156,15 +157,17 @@ impl Watch {
         let mut states = states.ok_or_else(|| error::expired(list_version(self.index)))?;
         // The permission has been checked only up to here.
         states.retain(|it| it.index() <= latest.index());
-        let (count, now) = (states.len(), self.now(latest));
+        let count = states.len();
+        let now = self.now(latest);
         let mut add_all = || {
             for (before, after) in states.iter().zip(states.iter().skip(1)) {
                 self.add_changes(before, after, now);
             }
         };
-        match count > MANY_ENTRIES {
-            true => compute::run(add_all).await,
-            false => add_all(),
+        if count > MANY_ENTRIES {
+            compute::run(add_all).await
+        } else {
+            add_all()
         }
         Ok(count > 1)
     }

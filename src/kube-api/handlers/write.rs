@@ -47,7 +47,8 @@ pub(super) async fn update(call: &Call<'_>, params: &mut Params) -> Result<Answe
             call.check_creation(state, &mut object)?;
             return update.create(object);
         };
-        let (sent, own) = (meta(&object, "uid"), meta(&current.stored, "uid"));
+        let sent = meta(&object, "uid");
+        let own = meta(&current.stored, "uid");
         if !sent.is_empty() && sent != own {
             let why = format!(
                 "Precondition failed: UID in precondition: {sent}, UID in object meta: {own}"
@@ -91,7 +92,8 @@ async fn apply(call: &Call<'_>, options: &WriteOptions) -> Result<Answer, Status
             None => call.check_creation(state, &mut configuration)?,
         }
         let before = current.as_ref().map(Current::requested);
-        let (manager, force) = (&update.manager, options.force);
+        let manager = &update.manager;
+        let force = options.force;
         let object = managed::apply(call.resource, before, &configuration, manager, force)?;
         match current {
             Some(current) => update.replace(object, current),
@@ -222,7 +224,8 @@ impl Call<'_> {
     ) -> Result<Value, Status> {
         let mut decoded = self.decode(&attempt.budget)?;
         let sent = &mut decoded.value;
-        let (version, kind) = (text(&sent["apiVersion"]), text(&sent["kind"]));
+        let version = text(&sent["apiVersion"]);
+        let kind = text(&sent["kind"]);
         if version.is_empty() || kind.is_empty() {
             return Err(Status::bad_request(format!(
                 "invalid object type: {version}, Kind={kind}: an applied object needs apiVersion and kind"

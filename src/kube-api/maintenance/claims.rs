@@ -19,7 +19,8 @@ const PROTECTION: &str = "kubernetes.io/pvc-protection";
 const LISTED_WITHIN: Nanos = Nanos::from_secs(30);
 
 pub(super) fn reconcile(pass: &mut Pass<'_>) {
-    let (state, resource) = (pass.state, Kind::PersistentVolumeClaim.resource());
+    let state = pass.state;
+    let resource = Kind::PersistentVolumeClaim.resource();
     for claim in swarmr_kube_lower::missing_claims(state) {
         if !pass.is_full() {
             pass.add(pass::create(state, resource, claim, pass.now).map(|it| it.write));
@@ -105,10 +106,8 @@ fn change(state: &State, name: String, action: VolumeAction) -> DocumentWrite {
 /// Deletes a claim's data on the nodes. The claim stays until they no longer report it, so that a
 /// new claim of the same name starts empty.
 pub(super) async fn remove_volume(api: &Api, claim: &Document) {
-    let (state, volume) = (
-        api.local_state(),
-        claim_volume(&claim.key.namespace, &claim.key.name),
-    );
+    let state = api.local_state();
+    let volume = claim_volume(&claim.key.namespace, &claim.key.name);
     let removal = async {
         let mut nodes = state.volume_copies(&volume).filter_map(|id| state.node(id));
         if let Some(node) = nodes.find(|it| !it.responds()) {

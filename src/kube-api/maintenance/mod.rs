@@ -131,9 +131,10 @@ async fn lead(api: &Api, volumes_tried: &mut BTreeMap<String, Instant>) -> (Dura
             claims::remove_volume(api, &claim).await;
         }
     }
-    match has_failed {
-        true => (RETRY, Duration::ZERO),
-        false => (pause, wake_after),
+    if has_failed {
+        (RETRY, Duration::ZERO)
+    } else {
+        (pause, wake_after)
     }
 }
 

@@ -67,7 +67,8 @@ fn stored_owner<'a>(
 }
 
 fn owner(pass: &Pass<'_>, dependent: &Document, reference: &Value) -> Owner {
-    let (uid, namespace) = (text(&reference["uid"]), &dependent.key.namespace);
+    let uid = text(&reference["uid"]);
+    let namespace = &dependent.key.namespace;
     if let Some(owner) = stored_owner(pass.state, dependent, uid) {
         return match owner.content.deleting.then(|| owner.json()) {
             Some(object) if has_finalizer(&object, ORPHAN) => Owner::Orphaning,
@@ -76,7 +77,8 @@ fn owner(pass: &Pass<'_>, dependent: &Document, reference: &Value) -> Owner {
         };
     }
     // Pods, nodes and other computed objects have no documents.
-    let (version, kind) = (text(&reference["apiVersion"]), text(&reference["kind"]));
+    let version = text(&reference["apiVersion"]);
+    let kind = text(&reference["kind"]);
     let resource = pass.registry.find_kind(version, kind);
     let Some(resource) = resource.filter(|it| !it.namespaced || !namespace.is_empty()) else {
         return Owner::Present;
@@ -102,7 +104,8 @@ pub(super) fn finalize(pass: &mut Pass<'_>) {
         }
     }
     for document in state.deleting_documents() {
-        let (object, uid) = (document.json(), document.content.uid.as_str());
+        let object = document.json();
+        let uid = document.content.uid.as_str();
         let dependents = dependents.get(uid).map_or(&[][..], Vec::as_slice);
         if has_finalizer(&object, ORPHAN) && dependents.is_empty() {
             pass.edit(document, |it| remove_finalizer(it, ORPHAN));

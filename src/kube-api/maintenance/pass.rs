@@ -85,7 +85,8 @@ impl<'a> Pass<'a> {
 
     /// Returns a document's resource and view. Those of a removed node or namespace are gone.
     pub(super) fn view(&self, document: &Document) -> Option<(&'a Resource, Value)> {
-        let (key, resource) = (&document.key, self.registry.by_key(&document.key.resource)?);
+        let key = &document.key;
+        let resource = self.registry.by_key(&document.key.resource)?;
         let view = swarmr_kube_view::get(self.state, resource, &key.namespace, &key.name)?;
         Some((resource, view))
     }

@@ -25,9 +25,10 @@ impl PodRequest {
         let report = reports.find(|it| it.name == name).cloned();
         Ok(report.unwrap_or_else(|| ContainerReport {
             name: name.to_owned(),
-            ..match name == spec.main_container().name {
-                true => plain_report(&self.task),
-                false => ContainerReport::default(),
+            ..if name == spec.main_container().name {
+                plain_report(&self.task)
+            } else {
+                ContainerReport::default()
             }
         }))
     }
@@ -74,12 +75,13 @@ fn choose<'a>(spec: &'a ServiceSpec, pod: &str, name: &str) -> Result<&'a str, S
         let found = names.into_iter().find(|it| *it == name);
         return found.ok_or_else(|| Status::bad_request(unknown()));
     }
-    match spec.containers().any(|it| it.role == ContainerRole::Peer) {
-        false => Ok(spec.main_container().name),
-        true => Err(Status::bad_request(format!(
+    if spec.containers().any(|it| it.role == ContainerRole::Peer) {
+        Err(Status::bad_request(format!(
             "a container name must be specified for pod {pod}, choose one of: [{}]",
             names.join(" ")
-        ))),
+        )))
+    } else {
+        Ok(spec.main_container().name)
     }
 }
 
@@ -122,7 +124,8 @@ mod tests {
             let extension = json!({"Container": {"Name": "a"}, "Containers": containers});
             serde_json::from_value(json!({"Swarmr": extension})).unwrap()
         };
-        let (sidecar, peer) = (spec("sidecar"), spec("peer"));
+        let sidecar = spec("sidecar");
+        let peer = spec("peer");
         assert_eq!(choose(&sidecar, "p", ""), Ok("a"));
         assert_eq!(choose(&peer, "p", "i"), Ok("i"));
         assert_eq!(

@@ -42,7 +42,8 @@ impl Ports {
         drop(state);
         let stopped = || Status::bad_request("the pod has no running container");
         let container = container.ok_or_else(stopped)?.to_string();
-        let (port, loopback) = (port.to_string(), self.loopback.to_string());
+        let port = port.to_string();
+        let loopback = self.loopback.to_string();
         let path = target(
             &["swarmr", "v1", "containers", &container, "connect"],
             &[("port", &port), ("loopback", &loopback)],

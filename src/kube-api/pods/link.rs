@@ -55,8 +55,8 @@ pub(super) struct Handshake {
 
 impl Link {
     pub(super) fn pair() -> (Self, Self) {
-        let ((output, far_input), (far_output, input)) =
-            (mpsc::channel(QUEUE), mpsc::channel(QUEUE));
+        let (output, far_input) = mpsc::channel(QUEUE);
+        let (far_output, input) = mpsc::channel(QUEUE);
         let far = Self {
             input: far_input,
             output: far_output,
@@ -128,7 +128,8 @@ impl Handshake {
             return Err(Status::new(403, "Forbidden", message));
         }
         let (near, far) = Link::pair();
-        let (session, is_websocket) = (session(near), self.is_websocket);
+        let session = session(near);
+        let is_websocket = self.is_websocket;
         let upgrade = hyper::upgrade::on(&mut request);
         StreamGuard::of(&request).spawn(docker, async move {
             let Ok(stream) = upgrade.await.map(TokioIo::new) else {
@@ -136,9 +137,10 @@ impl Handshake {
             };
             let mut session = pin!(session);
             let mut connection = pin!(async move {
-                match is_websocket {
-                    true => carry_messages(stream, far).await,
-                    false => carry_bytes(stream, far).await,
+                if is_websocket {
+                    carry_messages(stream, far).await
+                } else {
+                    carry_bytes(stream, far).await
                 }
             });
             tokio::select! {
@@ -252,7 +254,8 @@ mod tests {
 
     #[tokio::test]
     async fn queued_output_precedes_a_normal_close() {
-        let ((server, mut client), (session, far)) = (duplex(64), Link::pair());
+        let (server, mut client) = duplex(64);
+        let (session, far) = Link::pair();
         session.output.send(in_channel(1, b"hi")).await.unwrap();
         drop(session);
         let client = async move {

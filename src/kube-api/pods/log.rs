@@ -71,7 +71,8 @@ impl Options {
             }
             Ok(u64::try_from(number).ok())
         };
-        let (tail, limit_bytes) = (number("tailLines", 0)?, number("limitBytes", 1)?);
+        let tail = number("tailLines", 0)?;
+        let limit_bytes = number("limitBytes", 1)?;
         let seconds = number("sinceSeconds", 1)?;
         let instant = query.get("sinceTime").map(|text| {
             let malformed = format!("sinceTime: {text:?} is not a time in RFC 3339 format");

@@ -81,9 +81,12 @@ pub(crate) async fn attach(
         kind: "containers",
         id: container.id.to_string(),
     };
-    let require_running = |found: &Value| match found["State"]["Running"] == true {
-        true => Ok(()),
-        false => Err(not_running(&container, &pod)),
+    let require_running = |found: &Value| {
+        if found["State"]["Running"] == true {
+            Ok(())
+        } else {
+            Err(not_running(&container, &pod))
+        }
     };
     let found = process.inspect().await.map_err(status)?;
     streams.tty = found["Config"]["Tty"] == true;
@@ -122,14 +125,16 @@ fn requested(pod: &PodRequest, query: &Query) -> Result<(ContainerReport, Stream
         let message = "you must specify at least 1 of stdin, stdout, stderr";
         return Err(Status::bad_request(message));
     }
-    match is_running(&container) {
-        true => Ok((container, streams)),
-        false => Err(not_running(&container, pod)),
+    if is_running(&container) {
+        Ok((container, streams))
+    } else {
+        Err(not_running(&container, pod))
     }
 }
 
 fn not_running(container: &ContainerReport, pod: &PodRequest) -> Status {
-    let (name, pod) = (&container.name, &pod.name);
+    let name = &container.name;
+    let pod = &pod.name;
     Status::bad_request(format!("container {name:?} in pod {pod:?} is not running"))
 }
 
@@ -154,7 +159,8 @@ impl EngineProcess {
 
 impl Process for EngineProcess {
     async fn resize(&self, columns: u16, lines: u16) {
-        let (columns, lines) = (columns.to_string(), lines.to_string());
+        let columns = columns.to_string();
+        let lines = lines.to_string();
         let size = [("w", columns.as_str()), ("h", lines.as_str())];
         let path = target(&[self.kind, &self.id, "resize"], &size);
         for attempt in 0..ATTEMPTS / 2 {

@@ -37,7 +37,8 @@ pub(crate) async fn proxy(
     let is_tls = scheme == "https";
     let port = port_of(&pod, port, is_tls)?;
     pod.require_node()?;
-    let (guard, original) = (StreamGuard::of(&request), request.uri().clone());
+    let guard = StreamGuard::of(&request);
+    let original = request.uri().clone();
     let path = rest.split('?').next().unwrap_or_default();
     let prefix = original.path().strip_suffix(path).unwrap_or_default();
     let upgrades = request.headers().contains_key(UPGRADE);
@@ -92,9 +93,10 @@ pub(crate) async fn proxy(
         });
     }
     let (parts, body) = answer.into_parts();
-    let mut response = Response::new(match has_switched {
-        true => whole(bytes::Bytes::new()),
-        false => guard.body(BodyStream::new(body).map_err(Into::into)),
+    let mut response = Response::new(if has_switched {
+        whole(bytes::Bytes::new())
+    } else {
+        guard.body(BodyStream::new(body).map_err(Into::into))
     });
     *response.status_mut() = parts.status;
     *response.headers_mut() = end_to_end(parts.headers, has_switched);
@@ -160,9 +162,10 @@ fn through_proxy(location: &str, authority: &str, prefix: &str) -> Option<String
     };
     let prefix = prefix.trim_end_matches('/');
     let is_inside = path.starts_with('/') && !path.starts_with("//");
-    match path.starts_with(prefix) {
-        true => is_inside.then(|| path.to_owned()),
-        false => is_inside.then(|| format!("{prefix}{path}")),
+    if path.starts_with(prefix) {
+        is_inside.then(|| path.to_owned())
+    } else {
+        is_inside.then(|| format!("{prefix}{path}"))
     }
 }
 

@@ -168,7 +168,8 @@ async fn copy(
     output: &Sender<Bytes>,
     channel: Option<u8>,
 ) -> io::Result<u64> {
-    let (mut buffer, mut total) = (vec![0; CHUNK_BYTES], 0);
+    let mut buffer = vec![0; CHUNK_BYTES];
+    let mut total = 0;
     loop {
         let length = read_some(from, &mut buffer).await?;
         if length == 0 {
@@ -233,7 +234,8 @@ mod tests {
         messages: Vec<Bytes>,
         engine: impl AsyncFnOnce(DuplexStream),
     ) -> [Vec<u8>; 4] {
-        let ((near, far), (session, client)) = (duplex(100), Link::pair());
+        let (near, far) = duplex(100);
+        let (session, client) = Link::pair();
         let Link { mut input, output } = client;
         let mut channels = [const { Vec::new() }; 4];
         tokio::join!(
@@ -291,7 +293,8 @@ mod tests {
     #[tokio::test]
     async fn unread_input_is_no_error_but_truncated_output_is() {
         for (length, expected) in [(12, "Success"), (11, "Failure"), (3, "Failure")] {
-            let (messages, process) = (vec![in_channel(STDIN, &[0; 500]); 20], Exits::default());
+            let messages = vec![in_channel(STDIN, &[0; 500]); 20];
+            let process = Exits::default();
             let channels = run(
                 PIPES,
                 &process,
@@ -313,7 +316,8 @@ mod tests {
             Bytes::new(),
             in_channel(STDIN, b"x"),
         ];
-        let (streams, process) = (Streams { tty: true, ..PIPES }, Exits::default());
+        let streams = Streams { tty: true, ..PIPES };
+        let process = Exits::default();
         let channels = run(
             streams,
             &process,

@@ -160,7 +160,8 @@ impl WriteOptions {
         let problems: Vec<String> = unknown.chain(duplicates).collect();
         match self.validation {
             FieldValidation::Strict if !problems.is_empty() => {
-                let (kind, version) = (&resource.kind_name, &resource.version);
+                let kind = &resource.kind_name;
+                let version = &resource.version;
                 Err(Status::bad_request(format!(
                     "{kind} in version {version:?} cannot be handled as a {kind}: strict decoding error: {}",
                     problems.join(", ")
@@ -196,9 +197,10 @@ fn manager(name: String, is_apply: bool, user_agent: &str) -> Result<String, Fie
 }
 
 fn is_dry_run(values: &[String]) -> Result<bool, FieldError> {
-    match values.iter().all(|it| it == "All") {
-        true => Ok(!values.is_empty()),
-        false => Err(FieldError::unsupported("dryRun", &json!(values), &["All"])),
+    if values.iter().all(|it| it == "All") {
+        Ok(!values.is_empty())
+    } else {
+        Err(FieldError::unsupported("dryRun", &json!(values), &["All"]))
     }
 }
 

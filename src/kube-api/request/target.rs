@@ -88,11 +88,14 @@ impl ResourcePath {
         if is_watch {
             plural = next_segment(&mut rest);
         }
-        let (mut name, mut subresource) = (next_segment(&mut rest), next_segment(&mut rest));
+        let mut name = next_segment(&mut rest);
+        let mut subresource = next_segment(&mut rest);
         let mut namespace = String::new();
         if plural == "namespaces" && !matches!(subresource.as_str(), "" | "status" | "finalize") {
-            (namespace, plural) = (name, subresource);
-            (name, subresource) = (next_segment(&mut rest), next_segment(&mut rest));
+            namespace = name;
+            plural = subresource;
+            name = next_segment(&mut rest);
+            subresource = next_segment(&mut rest);
         }
         let path = Self {
             group,

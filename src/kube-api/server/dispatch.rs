@@ -183,7 +183,8 @@ impl Exchange {
     }
 
     async fn describe(&mut self, registry: &Registry) -> Result<Response, Status> {
-        let (deadline, is_pretty) = (self.params.deadline()?, self.params.flag("pretty")?);
+        let deadline = self.params.deadline()?;
+        let is_pretty = self.params.flag("pretty")?;
         let describing = public::describe(registry, &self.path, &mut self.params);
         let mut answer = within(deadline, describing).await?;
         answer.warnings.extend(self.params.warnings());
@@ -193,10 +194,13 @@ impl Exchange {
     /// Records a denial. Requests without any valid signature are only logged, because anyone can
     /// send them.
     fn audit(&self, api: &Api, status: &Status) {
-        let (method, path, why) = (&self.method, &self.path, &status.message);
+        let method = &self.method;
+        let path = &self.path;
+        let why = &status.message;
         match &self.sender {
             Some(sender) if matches!(status.code, 401 | 403) => {
-                let (by, from) = (sender.credentials.name(&api.local_state()), sender.from);
+                let by = sender.credentials.name(&api.local_state());
+                let from = sender.from;
                 tracing::warn!(target: "swarmr::audit", client = by, %from, %method, path, "refused");
                 let request = format!("{method} {path}");
                 api.context.record_denial((by, from), &request, why);

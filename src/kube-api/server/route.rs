@@ -79,7 +79,9 @@ fn route_in(
     state: Arc<State>,
 ) -> Result<Routed, Status> {
     let identity = sender.identify(api, &state)?;
-    let (registry, mut target, mut list) = (api.registry(&state), target.clone(), None);
+    let registry = api.registry(&state);
+    let mut target = target.clone();
+    let mut list = None;
     if let Some(path) = &mut target.resource {
         let resource = find(&registry, path)?;
         check_verb(resource, target.verb, path)?;
@@ -118,9 +120,10 @@ pub(super) fn find<'a>(
 fn check_verb(resource: &Resource, verb: &str, path: &ResourcePath) -> Result<(), Status> {
     let is_listing = matches!(verb, "list" | "watch") && path.name.is_empty();
     if resource.namespaced && path.namespace.is_empty() && !is_listing {
-        return Err(match path.name.is_empty() {
-            true => error::method_not_allowed(),
-            false => error::unknown_path(),
+        return Err(if path.name.is_empty() {
+            error::method_not_allowed()
+        } else {
+            error::unknown_path()
         });
     }
     let is_allowed = match (path.subresource.as_str(), verb) {

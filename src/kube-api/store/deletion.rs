@@ -29,7 +29,8 @@ pub(crate) fn delete(
     now: Timestamp,
 ) -> Result<Plan, Status> {
     let key = key_of(resource, &current);
-    let (document, is_namespace) = (state.document(&key), resource.kind == Kind::Namespace);
+    let document = state.document(&key);
+    let is_namespace = resource.kind == Kind::Namespace;
     let (mut write, mut warnings) = removal(state, resource, &current)?;
     if is_namespace && !is_deleting(&current) {
         let checked = check_no_swarm_objects(state, &key.name, now);
@@ -174,7 +175,7 @@ pub(crate) fn check_no_swarm_objects(
         let own = names.filter(|name| state.namespace_of(name) == namespace);
         found.extend(own.map(|name| format!("{kind} {name}")));
     };
-    let services = state.services().filter(|it| it.spec.workload().is_none());
+    let services = state.services().filter(|it| !it.spec.is_workload());
     add("service", &mut services.map(|it| it.name()));
     let selectors = state.selector_services().filter(|it| !it.spec.kubernetes);
     add("selector service", &mut selectors.map(|it| it.name()));

@@ -65,7 +65,8 @@ impl Plan {
 
     /// Replaces the object with its view in `state`.
     fn read_back(&mut self, resource: &Resource, state: &State) {
-        let (namespace, name) = (meta(&self.object, "namespace"), meta(&self.object, "name"));
+        let namespace = meta(&self.object, "namespace");
+        let name = meta(&self.object, "name");
         let view = swarmr_kube_view::get(state, resource, namespace, name);
         if let Some(view) = view.filter(|_| self.outcome != Outcome::Removed) {
             self.object = view;
@@ -91,13 +92,16 @@ impl Transaction<'_> {
         mut plan: impl FnMut(&State) -> Result<Plan, Status>,
     ) -> Result<Plan, Status> {
         let deadline = Instant::now() + RETRY_DEADLINE;
-        let _object_turn = match self.name.is_empty() || self.is_dry_run {
-            true => None,
-            false => Some(self.wait_for_turn(self.name, deadline).await?),
+        let _object_turn = if self.name.is_empty() || self.is_dry_run {
+            None
+        } else {
+            Some(self.wait_for_turn(self.name, deadline).await?)
         };
         let mut scope_turn = None;
-        let (mut state, mut is_fresh) = (self.api.local_state(), false);
-        let (mut races, mut rejections) = (0, 0);
+        let mut state = self.api.local_state();
+        let mut is_fresh = false;
+        let mut races = 0;
+        let mut rejections = 0;
         loop {
             let (op, planned) = match self.prepare(&mut plan, &state, rejections > 0) {
                 Ok((Some(op), planned)) => (op, planned),
@@ -105,7 +109,8 @@ impl Transaction<'_> {
                 answer => {
                     if !is_fresh {
                         let seen = state.index();
-                        (state, is_fresh) = (self.api.read().await?, true);
+                        state = self.api.read().await?;
+                        is_fresh = true;
                         if state.index() != seen {
                             continue;
                         }
@@ -120,10 +125,11 @@ impl Transaction<'_> {
                 Err(WriteError::Rejected(rejected)) => rejected,
                 Err(error) => return Err(failed(error)),
             };
-            match error::is_lost_race(&rejected) {
-                true => races += 1,
+            if error::is_lost_race(&rejected) {
+                races += 1;
+            } else {
                 // A name or port may have been taken meanwhile, which a new plan avoids.
-                false => rejections += 1,
+                rejections += 1;
             }
             if rejections == REJECTIONS_MAX || Instant::now() >= deadline {
                 return Err(failed(rejected.into()));
@@ -134,7 +140,8 @@ impl Transaction<'_> {
             }
             sleep(backoff(races + rejections)).await;
             // This manager has applied the rejected entry, and so all that came before the request.
-            (state, is_fresh) = (self.api.local_state(), true);
+            state = self.api.local_state();
+            is_fresh = true;
         }
     }
 
@@ -146,7 +153,8 @@ impl Transaction<'_> {
         wants_trial: bool,
     ) -> Result<(Option<Op>, Plan), Status> {
         let mut planned = plan(state)?;
-        let (write, implied) = (planned.write.take(), planned.implied.take());
+        let write = planned.write.take();
+        let implied = planned.implied.take();
         let Some(op) = write.map(operation) else {
             return Ok((None, planned));
         };

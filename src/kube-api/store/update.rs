@@ -66,7 +66,8 @@ pub(crate) struct Update<'a> {
 impl Update<'_> {
     /// Plans the creation of an object, whose type and namespace are set.
     pub(crate) fn create(&self, mut object: Value) -> Result<Plan, Status> {
-        let (state, resource) = (self.state, self.resource);
+        let state = self.state;
+        let resource = self.resource;
         if !meta(&object, "resourceVersion").is_empty() {
             let why = "resourceVersion should not be set on objects to be created";
             return Err(Status::bad_request(why));
@@ -84,7 +85,8 @@ impl Update<'_> {
         let now = time::format(self.manager.now);
         set_meta(&mut object, "creationTimestamp", now);
         self.validate(&mut object, None)?;
-        let (namespace, name) = (meta(&object, "namespace"), meta(&object, "name"));
+        let namespace = meta(&object, "namespace");
+        let name = meta(&object, "name");
         if let Some(existing) = swarmr_kube_view::get(state, resource, namespace, name) {
             let mut status = Status::already_exists(resource, name);
             if is_deleting(&existing) {
@@ -105,8 +107,11 @@ impl Update<'_> {
 
     /// Plans the replacement of an object. The caller has checked its resource version.
     pub(crate) fn replace(&self, mut object: Value, current: Current) -> Result<Plan, Status> {
-        let (state, resource, before) = (self.state, self.resource, current.requested());
-        let (name, sent_uid) = (meta(before, "name"), meta(&object, "uid"));
+        let state = self.state;
+        let resource = self.resource;
+        let before = current.requested();
+        let name = meta(before, "name");
+        let sent_uid = meta(&object, "uid");
         if !sent_uid.is_empty() && sent_uid != meta(before, "uid") {
             let error = FieldError::invalid("metadata.uid", &json!(sent_uid), "field is immutable");
             return Err(Status::invalid(resource, name, vec![error]));
@@ -170,8 +175,10 @@ impl Update<'_> {
 
     /// Checks that the namespace and the definition of a new object exist and are not being deleted.
     fn check_parents(&self, object: &Value) -> Result<(), Status> {
-        let (state, resource) = (self.state, self.resource);
-        let (namespace, name) = (meta(object, "namespace"), meta(object, "name"));
+        let state = self.state;
+        let resource = self.resource;
+        let namespace = meta(object, "namespace");
+        let name = meta(object, "name");
         let is_deleting = |kind: Kind, name: &str| {
             let document = state.document(&DocumentKey::new(kind.key(), "", name));
             document.map(|it| it.content.deleting)
@@ -238,15 +245,17 @@ impl Update<'_> {
         swarmr_kube_model::prepare(self.resource, object, before);
         let errors = swarmr_kube_model::validate_within(self.resource, object, before, self.budget);
         self.budget.check()?;
-        match errors.is_empty() {
-            true => Ok(()),
-            false => Err(Status::invalid(self.resource, meta(object, "name"), errors)),
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(Status::invalid(self.resource, meta(object, "name"), errors))
         }
     }
 
     /// Converts a valid object to its document and the native operations.
     fn lower(&self, mut object: Value, current: Option<&Value>) -> Result<Plan, Status> {
-        let (state, resource) = (self.state, self.resource);
+        let state = self.state;
+        let resource = self.resource;
         if needs_conversion(resource) {
             convert::to_storage(resource, &mut object);
         }

@@ -25,7 +25,8 @@ pub(crate) fn is_current_version(
     current: &Value,
     version: u64,
 ) -> bool {
-    let (key, index) = (key_of(resource, current), version / 2);
+    let key = key_of(resource, current);
+    let index = version / 2;
     let document = state.document(&key);
     if index > state.index() || document.is_some_and(|it| index < it.meta.version) {
         return false;

@@ -105,7 +105,8 @@ fn pod_total(pod: &Value, list: &str, name: &str) -> Option<i64> {
     } else {
         amounts.any(|it| it.is_some())
     };
-    let (mut running, mut peak) = (0_i64, 0);
+    let mut running = 0_i64;
+    let mut peak = 0;
     let init_count = items(&pod["initContainers"]).len();
     for (index, container) in all_containers(pod).enumerate() {
         let with_it = running.saturating_add(amount(container).unwrap_or(0));

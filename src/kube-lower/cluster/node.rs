@@ -83,7 +83,8 @@ fn change_taints(spec: &mut NodeSpec, old: &[Taint], new: &[Taint]) {
 
 pub(crate) fn remove(lowering: &mut Lowering<'_>) {
     if let Some(node) = lowering.state.kubernetes_node(&lowering.name) {
-        let (id, force) = (node.id, false);
+        let id = node.id;
+        let force = false;
         lowering.emit(Op::RemoveNode { id, force });
     }
 }

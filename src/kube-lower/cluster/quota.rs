@@ -106,7 +106,8 @@ impl Measure {
 
 /// Refuses a write that takes a sum above a quota. One that does not raise it is always accepted.
 pub(crate) fn admit(lowering: &mut Lowering<'_>, object: &Value) -> Result<(), Status> {
-    let (namespace, stored) = (lowering.namespace.clone(), lowering.stored());
+    let namespace = lowering.namespace.clone();
+    let stored = lowering.stored();
     let can_grow = matches!(
         lowering.resource.kind,
         Kind::Service | Kind::PersistentVolumeClaim
@@ -176,10 +177,8 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     let Some(existing) = lowering.state.namespace(&name) else {
         return Ok(());
     };
-    let (versions, quotas) = (
-        lowering.versions(),
-        lowering.objects(Kind::ResourceQuota, &name),
-    );
+    let versions = lowering.versions();
+    let quotas = lowering.objects(Kind::ResourceQuota, &name);
     let mut spec = existing.spec.clone();
     for resource in OF_PODS
         .into_iter()

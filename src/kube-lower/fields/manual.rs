@@ -53,9 +53,10 @@ fn row(name: &str, rule: &Rule) -> String {
         Verdict::Refused => "Refused",
     };
     let (first, rest) = rule.why.split_at(1);
-    let first = match rule.why.starts_with("swarmr") {
-        true => first.to_owned(),
-        false => first.to_uppercase(),
+    let first = if rule.why.starts_with("swarmr") {
+        first.to_owned()
+    } else {
+        first.to_uppercase()
     };
     let fields = code(rule.names(), ", ");
     format!("| {name} | {fields} |{values}| {treatment} | {first}{rest}. |\n")

@@ -63,7 +63,8 @@ fn every_field_of_every_writable_kind_is_in_the_table() {
 #[test]
 fn the_table_names_only_what_exists_and_nothing_twice() {
     let schemas = reachable();
-    let (mut names, mut wrong) = (BTreeSet::new(), Vec::new());
+    let mut names = BTreeSet::new();
+    let mut wrong = Vec::new();
     for known in table::all() {
         let name = known.name;
         assert!(names.insert(name), "{name} is listed twice");
@@ -128,7 +129,8 @@ fn a_value_that_the_server_shows_can_be_sent_back() {
         parent: &Value::Null,
         namespace: "",
     };
-    let (one, other) = (json!("a"), json!("b"));
+    let one = json!("a");
+    let other = json!("b");
     assert!(When::Changed.matches(&site(&one, &one)).is_empty());
     assert_eq!(When::Changed.matches(&site(&one, &other)), [None]);
 }

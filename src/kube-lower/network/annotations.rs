@@ -45,10 +45,12 @@ pub(crate) fn treatment(key: &str, value: &str) -> Treatment {
     let is_protective = (contains_any(name, PROTECTIVE) && !domain.ends_with("cert-manager.io"))
         || (name == "backend-protocol" && value.to_ascii_uppercase().ends_with('S'))
         || (name == "scheme" && value == "internal");
-    match is_for_controller && name != "ingress.class" {
-        true if is_protective => Treatment::Protective,
-        true => Treatment::Ignored,
-        false => Treatment::Accepted,
+    if !is_for_controller || name == "ingress.class" {
+        Treatment::Accepted
+    } else if is_protective {
+        Treatment::Protective
+    } else {
+        Treatment::Ignored
     }
 }
 

@@ -58,11 +58,12 @@ fn obstacle(
             .flat_map(|it| [it.http_port(), it.https_port()]),
     );
     published(balancer).find_map(|(protocol, port)| {
-        let holder = match protocol == Protocol::Tcp && proxy_ports.contains(&port) {
-            true => "the proxy, which serves the Ingresses".to_owned(),
+        let holder = if protocol == Protocol::Tcp && proxy_ports.contains(&port) {
+            "the proxy, which serves the Ingresses".to_owned()
+        } else {
             // The holder may be in a namespace that the client must not learn about.
-            false => port_holder(state, owned(state, &balancer.name), protocol, port)
-                .map(|_| "another service or by swarmr".to_owned())?,
+            port_holder(state, owned(state, &balancer.name), protocol, port)
+                .map(|_| "another service or by swarmr".to_owned())?
         };
         Some(format!("port {port}/{protocol} is in use by {holder}"))
     })
@@ -116,7 +117,8 @@ pub(super) fn yield_to_routes(
 pub fn pending(state: &State, seed: u128) -> Vec<Lowered> {
     let mut waiting = Vec::new();
     for document in state.documents(Kind::Service.key(), None) {
-        let (namespace, name) = (&document.key.namespace, &document.key.name);
+        let namespace = &document.key.namespace;
+        let name = &document.key.name;
         // This runs often, so most documents are ruled out without parsing them.
         let body = String::from_utf8_lossy(document.content.body.expose());
         if body.contains("\"LoadBalancer\"")

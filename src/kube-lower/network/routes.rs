@@ -104,9 +104,12 @@ impl Routes {
             };
             let problems = validate_selector_service(&alone);
             let own = problems.iter().filter(|it| it.field.starts_with("Routes"));
-            errors.extend(own.map(|it| match it.field.contains(".Allow") {
-                true => problems::at("metadata.annotations", it),
-                false => problems::at(entry.field.as_str(), it),
+            errors.extend(own.map(|it| {
+                if it.field.contains(".Allow") {
+                    problems::at("metadata.annotations", it)
+                } else {
+                    problems::at(entry.field.as_str(), it)
+                }
             }));
         }
         errors
@@ -118,7 +121,8 @@ impl Routes {
         lowering: &mut Lowering<'_>,
         service: &Value,
     ) -> Vec<HttpRoute> {
-        let (name, spec) = (name_of(service), &service["spec"]);
+        let name = name_of(service);
+        let spec = &service["spec"];
         let mut routes = Vec::new();
         for entry in self.served().filter(|it| it.backend["name"] == name) {
             let wanted = &entry.backend["port"];

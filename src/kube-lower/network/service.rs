@@ -71,12 +71,14 @@ pub(crate) fn assign_node_ports(
     let own = owned(state, &qualify(&lowering.namespace, &lowering.name));
     let mut ports = items(&spec["ports"]).to_vec();
     for index in 0..ports.len() {
-        let (protocol, requested) = (protocol(&ports[index]), &ports[index]["nodePort"]);
+        let protocol = protocol(&ports[index]);
+        let requested = &ports[index]["nodePort"];
         let invalid = |lowering: &Lowering<'_>, why: String| {
             let path = format!("spec.ports[{index}].nodePort");
             lowering.invalid(vec![FieldError::invalid(path, requested, why)])
         };
-        let (first, last) = (*NODE_PORTS.start(), *NODE_PORTS.end());
+        let first = *NODE_PORTS.start();
+        let last = *NODE_PORTS.end();
         if !requested.is_null() {
             if !NODE_PORTS.contains(&port(requested)) {
                 let why = format!(
@@ -125,7 +127,7 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
         return Err(lowering.refused("metadata.name", why));
     }
     let namesake = lowering.state.service_named(&name);
-    if existing.is_none() && namesake.is_some_and(|it| it.spec.workload().is_none()) {
+    if existing.is_none() && namesake.is_some_and(|it| !it.spec.is_workload()) {
         let why = format!(
             "the Swarm service {name} has this DNS name, by which pods reach it without a Service \
              once it is on the network kube; choose another name, as with kubectl expose --name"
@@ -150,10 +152,11 @@ fn report_unreachable(lowering: &mut Lowering<'_>, service: &Value) -> Result<()
     let Some(selected) = service["spec"]["selector"][SHORT_NAME_LABEL].as_str() else {
         return Ok(());
     };
-    let (state, network) = (lowering.state, lowering.network()?.id);
+    let state = lowering.state;
+    let network = lowering.network()?.id;
     let name = qualify(&lowering.namespace, selected);
     let swarm = state.service_named(&name);
-    let swarm = swarm.filter(|it| it.spec.workload().is_none());
+    let swarm = swarm.filter(|it| !it.spec.is_workload());
     if swarm.is_some_and(|it| !state.networks_of(&it.spec).contains(&network)) {
         lowering.notice(format!(
             "the Service has no backends until the Swarm service {name} is on the network kube; \
@@ -186,7 +189,8 @@ fn selector_service(
     existing: Option<&SelectorService>,
     routes: Vec<HttpRoute>,
 ) -> Result<SelectorServiceSpec, Status> {
-    let (spec, network) = (&service["spec"], lowering.network()?);
+    let spec = &service["spec"];
+    let network = lowering.network()?;
     let mut lowered = SelectorServiceSpec {
         name: qualify(&lowering.namespace, &lowering.name),
         network: network.id.to_string(),

@@ -61,7 +61,8 @@ pub(crate) fn rules(
     let topology = topology(&term["topologyKey"])?;
     let mut sets = vec![labels(&selector["matchLabels"])];
     for expression in items(&selector["matchExpressions"]) {
-        let (key, values) = (text(&expression["key"]), items(&expression["values"]));
+        let key = text(&expression["key"]);
+        let values = items(&expression["values"]);
         // Keeping away from any of several values is keeping away from each.
         let most = if is_anti { MAX_RULES } else { 1 };
         if expression["operator"] != "In" || sets.len() * values.len() > most {

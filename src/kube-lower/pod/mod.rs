@@ -54,9 +54,10 @@ impl Pod<'_> {
         main.options.name = main.name;
         let (restart_policy, restart) = self.restart();
         let (affinities, anti_affinities) = affinity::of_pod(self);
-        let target = match self.is_on_host_network() {
-            true => "host".to_owned(),
-            false => network.to_string(),
+        let target = if self.is_on_host_network() {
+            "host".to_owned()
+        } else {
+            network.to_string()
         };
         let fs_group = self.spec["securityContext"]["fsGroup"].as_u64();
         let mut spec = ServiceSpec {
@@ -103,9 +104,10 @@ impl Pod<'_> {
 
     fn other_containers(&self) -> Vec<TaskContainer> {
         let init = items(&self.spec["initContainers"]).iter().map(|it| {
-            match it["restartPolicy"] == "Always" {
-                true => (it, ContainerRole::Sidecar),
-                false => (it, ContainerRole::Init),
+            if it["restartPolicy"] == "Always" {
+                (it, ContainerRole::Sidecar)
+            } else {
+                (it, ContainerRole::Init)
             }
         });
         let peers = items(&self.spec["containers"]).iter().skip(1);
@@ -150,9 +152,10 @@ impl Pod<'_> {
         };
         let policy = RestartPolicy {
             condition: Some(condition),
-            delay: Some(match self.is_job {
-                true => JOB_RETRY_DELAY,
-                false => Nanos::ZERO,
+            delay: Some(if self.is_job {
+                JOB_RETRY_DELAY
+            } else {
+                Nanos::ZERO
             }),
             ..RestartPolicy::default()
         };

@@ -116,7 +116,8 @@ impl Requirement {
         if self.attribute == HOSTNAME {
             self.use_ids_if_ambiguous(state);
         }
-        let (attribute, values) = (&self.attribute, self.values.join(","));
+        let attribute = &self.attribute;
+        let values = self.values.join(",");
         let is_label = attribute.starts_with(LABELS);
         // Constraints cannot compare with the empty value, which marks a node by its key alone.
         let operator = match self.operator.as_str() {

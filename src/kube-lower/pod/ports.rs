@@ -41,9 +41,10 @@ pub(super) fn publish(pod: &Pod<'_>, spec: &mut ServiceSpec) {
             name: String::new(),
             protocol: protocol(declared),
             target_port,
-            published_port: match pod.is_on_host_network() {
-                true => target_port,
-                false => port(&declared["hostPort"]),
+            published_port: if pod.is_on_host_network() {
+                target_port
+            } else {
+                port(&declared["hostPort"])
             },
             publish_mode: PublishMode::Host,
         };

@@ -11,7 +11,8 @@ const LONGEST: Nanos = Nanos::from_secs(24 * 60 * 60);
 
 pub(super) fn probe(probe: &Value, container: &Value) -> Option<Probe> {
     let threshold = |name: &str| probe[name].as_u64().and_then(|it| it.try_into().ok());
-    let (tcp, grpc) = (probe.get("tcpSocket"), probe.get("grpc"));
+    let tcp = probe.get("tcpSocket");
+    let grpc = probe.get("grpc");
     probe.is_object().then(|| Probe {
         http: http(probe, container),
         tcp: tcp.map(|it| resolve(&it["port"], container)),
@@ -55,9 +56,12 @@ fn http(handler: &Value, container: &Value) -> Option<HttpAction> {
     }
     let path = text(&get["path"]);
     let path = path.strip_prefix('/').unwrap_or(path).bytes();
-    let encoded = path.map(|byte| match byte.is_ascii_graphic() {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
+    let encoded = path.map(|byte| {
+        if byte.is_ascii_graphic() {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
     });
     Some(HttpAction {
         port: resolve(&get["port"], container),

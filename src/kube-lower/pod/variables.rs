@@ -17,12 +17,13 @@ pub(super) fn of_container(pod: &Value, container: &Value) -> Vec<Variable> {
             None => reference(FileKind::Config, &source["configMapRef"]),
         };
         let prefix = text(&source["prefix"]);
-        let (name, value) = match is_root_ca(&from) {
-            true => (
+        let (name, value) = if is_root_ca(&from) {
+            (
                 format!("{prefix}{ROOT_CA_KEY}"),
                 VariableValue::Field(PodField::ClusterCa),
-            ),
-            false => (prefix.to_owned(), VariableValue::AllKeys(from)),
+            )
+        } else {
+            (prefix.to_owned(), VariableValue::AllKeys(from))
         };
         Variable { name, value }
     });

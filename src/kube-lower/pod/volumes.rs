@@ -111,7 +111,8 @@ fn add_files(pod: &Value, holder: &Value, inherited: Option<u32>, volume: &mut T
                 key: text(&item["key"]).to_owned(),
                 ..reference(kind, source)
             };
-            let (path, mode) = (text(&item["path"]), mode_of(source, item));
+            let path = text(&item["path"]);
+            let mode = mode_of(source, item);
             if is_root_ca(&from) {
                 let path = if path.is_empty() { ROOT_CA_KEY } else { path };
                 add_field(volume, path, PodField::ClusterCa, mode);
@@ -139,7 +140,8 @@ fn add_files(pod: &Value, holder: &Value, inherited: Option<u32>, volume: &mut T
 }
 
 fn add_field(volume: &mut TaskVolume, path: &str, field: PodField, mode: u32) {
-    let (path, mode) = (claim_path(volume, path), Some(mode));
+    let path = claim_path(volume, path);
+    let mode = Some(mode);
     volume.fields.push(FieldFile { path, field, mode });
 }
 
@@ -189,9 +191,10 @@ pub(super) fn mount(pod: &Pod<'_>, container: &Value, lowered: &mut TaskContaine
                 let mut options = json!({"NoCopy": true});
                 if !sub_path.is_empty() {
                     // The agent expands variables in every such path.
-                    options["Subpath"] = match is_expanded {
-                        true => sub_path.into(),
-                        false => sub_path.replace('$', "$$").into(),
+                    options["Subpath"] = if is_expanded {
+                        sub_path.into()
+                    } else {
+                        sub_path.replace('$', "$$").into()
                     };
                 }
                 engine.options.insert("VolumeOptions".to_owned(), options);

@@ -325,7 +325,8 @@ fn a_definition_reports_unchecked_rules_and_deprecates_writes() {
     let schema = json!({"type": "object", "x-kubernetes-validations": [{"rule": "true"}]});
     let version = json!({"name": "v1", "served": true, "storage": true, "deprecated": true, "schema": {"openAPIV3Schema": schema}});
     let spec = json!({"group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"}, "versions": [version]});
-    let (kind, name) = (Kind::CustomResourceDefinition, "widgets.example.com");
+    let kind = Kind::CustomResourceDefinition;
+    let name = "widgets.example.com";
     assert_has(
         &cluster
             .create(kind, object(name, json!({"spec": spec})))

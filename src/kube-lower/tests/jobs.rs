@@ -28,7 +28,8 @@ fn a_job_is_a_replicated_job_that_can_be_suspended() {
         "work",
         json!({"spec": {"suspend": false, "parallelism": 3}}),
     );
-    let (service, spec) = (cluster.service("work"), cluster.spec("work"));
+    let service = cluster.service("work");
+    let spec = cluster.spec("work");
     assert_eq!(
         (
             service.stopped,
@@ -71,14 +72,16 @@ fn a_job_expires_after_its_run_has_ended() {
             json!({"spec": job(json!({"ttlSecondsAfterFinished": 60}))}),
         ),
     );
-    let (service, ended_at) = (cluster.service("work"), cluster.state.clock());
+    let service = cluster.service("work");
+    let ended_at = cluster.state.clock();
     let expired = |cluster: &Cluster, seconds| {
         crate::expired_jobs(&cluster.state, ended_at + Nanos::from_secs(seconds)).len()
     };
     assert_eq!(expired(&cluster, 1000), 0);
     let mut job = service.job.clone().unwrap();
     job.set_end(job.iteration, Some(End::replaced(ended_at, 1)));
-    let (service, revision) = (service.id, job.revision);
+    let service = service.id;
+    let revision = job.revision;
     cluster.run(Op::Plan(vec![Change::SetJob {
         service,
         revision,

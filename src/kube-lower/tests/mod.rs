@@ -39,7 +39,8 @@ impl Cluster {
             state: State::default(),
         };
         let mut init = begun_by(add_node(1, Role::Manager));
-        (init.address_pools, init.subnet_prefix) = (vec![DEFAULT_POOL], 20);
+        init.address_pools = vec![DEFAULT_POOL];
+        init.subnet_prefix = 20;
         cluster.run(Op::InitCluster(Box::new(init)));
         if cluster.state.level() < ClusterVersion::NEWEST {
             cluster.run(Op::RaiseLevel(Box::new(RaiseLevel {

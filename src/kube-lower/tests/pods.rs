@@ -72,7 +72,8 @@ fn limits_are_default_requests_and_tiny_ones_are_raised() {
     let limits =
         json!({"cpu": "1m", "memory": "1Gi", "nvidia.com/gpu": "2", "example.com/dongle": "1"});
     let spec = lowered(pod(json!({}), json!({"resources": {"limits": limits}})));
-    let (limits, reserved) = (spec.task_limits(), spec.task_reservations());
+    let limits = spec.task_limits();
+    let reserved = spec.task_reservations();
     assert_eq!(
         (limits.nano_cpus, limits.memory_bytes),
         (10_000_000, 1 << 30)
@@ -300,10 +301,8 @@ fn anti_affinity_to_several_values_is_one_rule_for_each() {
             json!({}),
         )
     };
-    let (required, preferred) = (
-        "requiredDuringSchedulingIgnoredDuringExecution",
-        "preferredDuringSchedulingIgnoredDuringExecution",
-    );
+    let required = "requiredDuringSchedulingIgnoredDuringExecution";
+    let preferred = "preferredDuringSchedulingIgnoredDuringExecution";
     let rules = lowered(with(required, term("In")))
         .extension()
         .anti_affinities;

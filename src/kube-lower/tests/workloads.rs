@@ -26,7 +26,8 @@ fn with_web() -> Cluster {
 #[test]
 fn a_deployment_has_kubernetes_defaults() {
     let spec = with_web().spec("web");
-    let (workload, update) = (spec.workload().unwrap(), spec.extension().update.unwrap());
+    let workload = spec.workload().unwrap();
+    let update = spec.extension().update.unwrap();
     assert_eq!((spec.replicas(), workload.revision), (Some(3), 1));
     assert_eq!(
         (update.max_surge, update.max_unavailable),
@@ -45,7 +46,8 @@ fn a_deployment_has_kubernetes_defaults() {
 fn only_a_changed_template_is_a_revision() {
     let mut cluster = Cluster::new();
     cluster.create(Kind::Deployment, workload("web", json!({}), plain_pod()));
-    let (first, version) = (cluster.spec("web"), cluster.service("web").spec_version);
+    let first = cluster.spec("web");
+    let version = cluster.service("web").spec_version;
     assert_eq!(
         cluster
             .patch(
@@ -275,10 +277,8 @@ fn the_strictest_budget_wins() {
 fn a_bare_pod_changes_only_in_its_metadata() {
     let mut cluster = Cluster::new();
     cluster.create(Kind::Pod, object("one", json!({"spec": plain_pod()})));
-    let (version, pod) = (
-        cluster.service("one").spec_version,
-        cluster.get(Kind::Pod, "one"),
-    );
+    let version = cluster.service("one").spec_version;
+    let pod = cluster.get(Kind::Pod, "one");
     assert_eq!(
         (&pod["spec"]["serviceAccountName"], &pod["spec"]["priority"]),
         (&json!("default"), &json!(0))
@@ -379,10 +379,8 @@ fn a_workloads_pod_can_be_labelled_and_deleted() {
 fn a_swarm_service_can_only_be_scaled() {
     let mut cluster = Cluster::new();
     let spec = json!({"Name": "shop_old", "TaskTemplate": {"ContainerSpec": {"Image": "old:1"}}});
-    let (id, spec) = (
-        ServiceId::from_bits(77),
-        serde_json::from_value(spec).unwrap(),
-    );
+    let id = ServiceId::from_bits(77);
+    let spec = serde_json::from_value(spec).unwrap();
     cluster.run(Op::CreateService {
         id,
         spec,

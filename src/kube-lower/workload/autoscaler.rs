@@ -25,7 +25,8 @@ fn targets(autoscaler: &Value, kind: WorkloadKind, name: &str) -> bool {
 
 /// Updates the previous and the new target of the autoscaler that is written or removed.
 pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
-    let (namespace, versions) = (lowering.namespace.clone(), lowering.versions());
+    let namespace = lowering.namespace.clone();
+    let versions = lowering.versions();
     let mut has_target = false;
     for workload in stored(lowering, &SCALABLE, &namespace) {
         let is_target = |it: &Value| targets(it, workload.kind, &workload.document.key.name);
@@ -53,7 +54,8 @@ pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &m
     let (Some(autoscaler), Some(replicas @ 1..)) = (autoscalers.first(), spec.replicas()) else {
         return;
     };
-    let (name, own) = (name_of(autoscaler), &autoscaler["spec"]);
+    let name = name_of(autoscaler);
+    let own = &autoscaler["spec"];
     let target = format!("{} {}", subject.kind, subject.name());
     if autoscalers.len() > 1 {
         lowering.notice(format!(

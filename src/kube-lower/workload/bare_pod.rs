@@ -19,7 +19,8 @@ pub(crate) fn admit(lowering: &mut Lowering<'_>, pod: &mut Value) -> Result<(), 
     if let Some(stored) = lowering.stored() {
         return check_unchanged(lowering, stored.json(), pod);
     }
-    let (namespace, spec) = (lowering.namespace.clone(), &mut pod["spec"]);
+    let namespace = lowering.namespace.clone();
+    let spec = &mut pod["spec"];
     limit_range::apply_to_pod(lowering, &namespace, spec).map_err(|why| lowering.forbidden(why))?;
     let account = Value::from(Account::name_in(spec));
     spec["serviceAccountName"] = account.clone();

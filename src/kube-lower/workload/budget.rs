@@ -18,7 +18,8 @@ fn selects(budget: &Value, spec: &ServiceSpec) -> bool {
 
 /// Updates the workloads that the written or removed budget selected, or selects now.
 pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
-    let (namespace, versions) = (lowering.namespace.clone(), lowering.versions());
+    let namespace = lowering.namespace.clone();
+    let versions = lowering.versions();
     for workload in stored(lowering, &SCALABLE, &namespace) {
         if versions
             .iter()

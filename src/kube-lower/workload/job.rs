@@ -20,9 +20,10 @@ const INDEX_LABEL: &str = "batch.kubernetes.io/job-completion-index";
 pub(super) fn apply(subject: &Subject<'_>, spec: &mut ServiceSpec) {
     let is_scheduled = subject.kind == WorkloadKind::CronJob;
     // The Job in a CronJob's template has no defaults filled in.
-    let job = match is_scheduled {
-        true => &subject.spec()["jobTemplate"]["spec"],
-        false => subject.spec(),
+    let job = if is_scheduled {
+        &subject.spec()["jobTemplate"]["spec"]
+    } else {
+        subject.spec()
     };
     let parallelism = job["parallelism"].as_u64().unwrap_or(1);
     spec.mode = Mode::ReplicatedJob(ReplicatedJob {

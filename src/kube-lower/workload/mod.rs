@@ -124,7 +124,8 @@ fn stored<'a>(
     kinds: &[WorkloadKind],
     namespace: &str,
 ) -> Vec<Stored<'a>> {
-    let (state, mut found) = (lowering.state, Vec::new());
+    let state = lowering.state;
+    let mut found = Vec::new();
     for kind in kinds.iter().copied() {
         for document in lowering.stored_documents(kind.resource(), namespace) {
             let service = service_of(state, document);
@@ -232,7 +233,8 @@ fn reconcile(
         Some(service) => service.id,
         None => {
             let id = ServiceId::from_bits(lowering.ids.next_bits());
-            let (spec, login) = (Box::new(spec), None);
+            let spec = Box::new(spec);
+            let login = None;
             lowering.emit(Op::CreateService { id, spec, login });
             id
         }

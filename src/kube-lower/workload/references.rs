@@ -16,7 +16,8 @@ pub(super) fn account(
     subject: &Subject<'_>,
     pod: &Value,
 ) -> Result<Option<Account>, Status> {
-    let (namespace, name) = (subject.namespace(), Account::name_in(pod));
+    let namespace = subject.namespace();
+    let name = Account::name_in(pod);
     let found = lowering.find(Kind::ServiceAccount, namespace, name);
     if found.is_some() || name == DEFAULT_ACCOUNT {
         return Ok(Some(Account::new(pod, &found.unwrap_or_default())));
@@ -39,9 +40,11 @@ pub(super) fn account(
 
 /// Gives an account's settings to the workloads that use it.
 pub(crate) fn account_written(lowering: &mut Lowering<'_>) -> Result<(), Status> {
-    let (namespace, name) = (lowering.namespace.clone(), lowering.name.clone());
+    let namespace = lowering.namespace.clone();
+    let name = lowering.name.clone();
     for workload in stored(lowering, &TEMPLATED, &namespace) {
-        let (spec, title) = (&workload.service.spec, workload.title());
+        let spec = &workload.service.spec;
+        let title = workload.title();
         if spec.workload().is_none_or(|it| it.service_account != name) {
             continue;
         }

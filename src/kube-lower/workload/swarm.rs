@@ -21,7 +21,7 @@ fn service<'a>(lowering: &Lowering<'a>, view: &Value) -> Option<&'a Service> {
         .parse()
         .ok()?;
     let service = lowering.state.service(id)?;
-    service.spec.workload().is_none().then_some(&**service)
+    (!service.spec.is_workload()).then_some(&**service)
 }
 
 /// Returns the path of the first field that a write to a view changes, apart from those `allowed`.
@@ -34,7 +34,8 @@ pub(super) fn first_change(
     // The object has been completed, so only the completed view is comparable with it.
     let mut view = view.clone();
     complete(kind.resource(), &mut view, None);
-    let (old, new) = (&view["metadata"], &object["metadata"]);
+    let old = &view["metadata"];
+    let new = &object["metadata"];
     let metadata = WRITABLE_METADATA.into_iter();
     let metadata =
         metadata.filter(|it| old[it] != new[it] && !(is_zero(&old[it]) && is_zero(&new[it])));

@@ -36,7 +36,8 @@ pub(crate) fn write(
         return Err(lowering.refused(path, why));
     }
     let changed = |name: &str| changes(&view["metadata"][name], &object["metadata"][name]);
-    let (labels, mut annotations) = (changed("labels"), changed("annotations"));
+    let labels = changed("labels");
+    let mut annotations = changed("annotations");
     annotations.retain(|(key, _)| *key != TASK_ANNOTATION);
     let selected = selected_labels(lowering, task);
     if let Some((key, _)) = labels

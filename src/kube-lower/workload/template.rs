@@ -59,7 +59,7 @@ pub(super) fn lower(
         Some(spec) => spec.clone(),
         None => {
             let account = account.unwrap_or_else(|| Account::new(&parsed["spec"], &Value::Null));
-            lower_anew(lowering, subject, &template, &mut parsed, &account)?
+            lower_again(lowering, subject, &template, &mut parsed, &account)?
         }
     };
     references::apply_priority(
@@ -113,14 +113,15 @@ fn lowered_before<'a>(
     found.map(Arc::as_ref)
 }
 
-fn lower_anew(
+fn lower_again(
     lowering: &mut Lowering<'_>,
     subject: &Subject<'_>,
     template: &Arc<str>,
     parsed: &mut Value,
     account: &Account,
 ) -> Result<ServiceSpec, Status> {
-    let (state, namespace) = (lowering.state, subject.namespace());
+    let state = lowering.state;
+    let namespace = subject.namespace();
     limit_range::apply_to_pod(lowering, namespace, &mut parsed["spec"])
         .map_err(|why| subject.forbidden(why))?;
     let pod = Pod {

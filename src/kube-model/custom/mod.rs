@@ -57,14 +57,16 @@ pub struct ScalePaths {
 impl CustomResource {
     pub(crate) fn new(definition: &Value, version: &Value) -> Self {
         let owned = |value: &Value| text(value).to_owned();
-        let (spec, names) = (&definition["spec"], &definition["spec"]["names"]);
+        let spec = &definition["spec"];
+        let names = &definition["spec"]["names"];
         let group = text(&spec["group"]);
         let mut versions = items(&spec["versions"]).iter();
         let stored = versions.find(|it| it["storage"] == true).unwrap_or(version);
         let columns = items(&version["additionalPrinterColumns"]).iter();
         let selectable = items(&version["selectableFields"]).iter();
         let default_deprecation = || {
-            let (version, kind) = (text(&version["name"]), text(&names["kind"]));
+            let version = text(&version["name"]);
+            let kind = text(&names["kind"]);
             format!("{group}/{version} {kind} is deprecated")
         };
         Self {
@@ -294,7 +296,8 @@ pub fn definition_warnings(definition: &Value) -> Vec<String> {
     let mut warnings = Vec::new();
     for (index, version) in items(&definition["spec"]["versions"]).iter().enumerate() {
         let mut pending = vec![lookup(version, "schema.openAPIV3Schema")];
-        let (mut rules, mut patterns) = (0, 0);
+        let mut rules = 0;
+        let mut patterns = 0;
         while let Some(schema) = pending.pop() {
             rules += items(&schema["x-kubernetes-validations"]).len();
             patterns += usize::from(pattern::is_unsupported(text(&schema["pattern"])));

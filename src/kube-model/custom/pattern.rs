@@ -23,7 +23,8 @@ pub(crate) fn compile(pattern: &str) -> Result<Regex, regex_lite::Error> {
 
 /// Escapes the characters that are literals in Go and syntax for the engine.
 fn translate(pattern: &str) -> String {
-    let (mut out, mut rest) = (String::new(), pattern);
+    let mut out = String::new();
+    let mut rest = pattern;
     // The length of the output at the start of the current character class.
     let mut class = None;
     let mut follows_shorthand = false;

@@ -45,7 +45,8 @@ impl<'a> Wire<'a> {
 
     /// Returns the last occurrence of a field in a message.
     fn field(self, wanted: u64) -> Result<Option<Self>> {
-        let (mut input, mut found) = (Input(self.bytes()?), None);
+        let mut input = Input(self.bytes()?);
+        let mut found = None;
         while let Some((number, wire)) = input.field()? {
             if number == wanted {
                 found = Some(wire);
@@ -185,7 +186,8 @@ impl<'p> Place<'p> {
                 self.parts.add_entry(&field.name, object.len())?;
             }
             let path = Path::Field(self.path, &field.name);
-            let (place, node) = (self.child(&path), &field.node);
+            let place = self.child(&path);
+            let node = &field.node;
             if let Type::List(_) | Type::Map(_) = node.value_type {
                 let collection = object.entry(&*field.name).or_insert(Value::Null);
                 place.append(node, wire, collection)?;

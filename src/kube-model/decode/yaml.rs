@@ -89,7 +89,8 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), String>>> Reader<I> {
     }
 
     fn map(&mut self, path: &Path<'_>, depth: usize) -> Result<Value, String> {
-        let (mut object, mut merged) = (Object::new(), Vec::new());
+        let mut object = Object::new();
+        let mut merged = Vec::new();
         while let Some(key) = self.value(path, depth + 1)? {
             let key = match key {
                 Value::String(text) => text,

@@ -53,7 +53,8 @@ pub(super) fn compare(old: Option<&Value>, new: Option<&Value>, schema: Schema<'
         // A field without a type can change between a map and another kind of value.
         (old.into_iter().chain(new)).any(|it| !it.is_object() && !it.is_null())
     } else if has_items && is_granular_list(schema) {
-        let (old, new) = (index(old_list, schema), index(new_list, schema));
+        let old = index(old_list, schema);
+        let new = index(new_list, schema);
         for element in BTreeSet::from_iter(old.keys().chain(new.keys())) {
             let [old, new] = [&old, &new].map(|it| it.get(element).map_or(&[][..], Vec::as_slice));
             let child = compare_items(old, new, item_schema(schema));

@@ -45,7 +45,8 @@ impl Owner {
 
     pub(super) fn of(manager: &Manager<'_>, operation: Operation, resource: &Resource) -> Self {
         let name = Some(manager.name).filter(|it| !it.is_empty());
-        let (name, version) = (name.unwrap_or("unknown"), resource.api_version());
+        let name = name.unwrap_or("unknown");
+        let version = resource.api_version();
         Self::new(name, operation, &version, manager.subresource)
     }
 
@@ -88,7 +89,8 @@ impl Entries {
                 fields => FieldSet::from_json(fields)?,
             };
             collapse_atomic(&mut fields, resource.schema());
-            let (name, subresource) = (text(&entry["manager"]), text(&entry["subresource"]));
+            let name = text(&entry["manager"]);
+            let subresource = text(&entry["subresource"]);
             let entry = Entry {
                 api_version: version.to_owned(),
                 time: text(&entry["time"]).to_owned(),
@@ -123,12 +125,11 @@ impl Entries {
             set(&mut encoded, "fieldsV1", entry.fields.into_json());
             Value::Object(encoded)
         };
-        match entries.is_empty() {
-            true => drop(metadata.remove("managedFields")),
-            false => {
-                let entries = Value::from_iter(entries.into_iter().map(encode));
-                set(metadata, "managedFields", entries);
-            }
+        if entries.is_empty() {
+            metadata.remove("managedFields");
+        } else {
+            let entries = Value::from_iter(entries.into_iter().map(encode));
+            set(metadata, "managedFields", entries);
         }
     }
 
@@ -149,8 +150,8 @@ impl Entries {
             return;
         }
         let owner = Owner::of(by, Operation::Update, resource);
-        if let Some(former) = self.0.get(&owner) {
-            fields.add(&former.fields);
+        if let Some(previous) = self.0.get(&owner) {
+            fields.add(&previous.fields);
         }
         let entry = Entry {
             api_version: resource.api_version(),
@@ -193,7 +194,8 @@ impl Entries {
 
     /// Fails if any of the changed fields has an owner.
     pub(super) fn check_conflicts(&self, changed: &FieldSet) -> Result<(), Status> {
-        let (mut lines, mut causes) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut causes = Vec::new();
         let mut count = 0;
         for (owner, entry) in &self.0 {
             let conflicts = entry.fields.intersection(changed);

@@ -36,8 +36,10 @@ pub(super) fn merge(live: &Value, applied: &Value, schema: Schema<'_>) -> Value 
 /// that it followed, as far as that order allows.
 fn merge_items(live: &Value, applied: &[Value], schema: Schema<'_>) -> Value {
     let elements = |list: &[Value]| Vec::from_iter(list.iter().map(|it| item_element(it, schema)));
-    let (live_order, applied_order) = (elements(items(live)), elements(applied));
-    let (stored, is_applied) = (index(live, schema), BTreeSet::from_iter(&applied_order));
+    let live_order = elements(items(live));
+    let applied_order = elements(applied);
+    let stored = index(live, schema);
+    let is_applied = BTreeSet::from_iter(&applied_order);
     let shared = applied_order.iter().filter(|it| stored.contains_key(*it));
     let mut shared = shared.peekable();
     let mut rest = live_order.iter().zip(items(live)).peekable();
@@ -70,7 +72,8 @@ pub(super) fn prune(
     schema: Schema<'_>,
 ) -> Value {
     let present = |value: &Value| with_parents(fields_of(value, schema), schema);
-    let (all, before) = (present(merged), with_parents(before, schema));
+    let all = present(merged);
+    let before = with_parents(before, schema);
     let mut abandoned = all.clone();
     abandoned.subtract(&present(&without(merged, &before, schema)));
     abandoned.subtract(&with_parents(owned, schema));

@@ -57,9 +57,10 @@ pub fn record_update(
     let sent = &object["metadata"]["managedFields"];
     let is_direct = manager.subresource.is_empty();
     let clears = is_direct && (*sent == json!([{}]) || *sent == json!([]));
-    let mut entries = match is_direct {
-        true => Entries::of(object, resource),
-        false => Entries::default(),
+    let mut entries = if is_direct {
+        Entries::of(object, resource)
+    } else {
+        Entries::default()
     };
     if let Some(current) = current.filter(|_| entries.0.is_empty() && !clears) {
         entries = Entries::of(current, resource);
@@ -67,8 +68,8 @@ pub fn record_update(
     // An object without entries is not tracked until it is applied.
     if current.is_none() || !entries.0.is_empty() {
         let difference = match current {
-            Some(current) => difference(resource, (current, object), manager),
-            None => difference(resource, (&empty(resource), object), manager),
+            Some(current) => difference(resource, current, object, manager),
+            None => difference(resource, &empty(resource), object, manager),
         };
         entries.update(resource, difference, manager);
     }
@@ -85,7 +86,8 @@ pub fn apply(
     force: bool,
 ) -> Result<Value, Status> {
     check_configuration(resource, configuration)?;
-    let (schema, nothing) = (resource.schema(), Value::Object(Object::new()));
+    let schema = resource.schema();
+    let nothing = Value::Object(Object::new());
     let live = current.unwrap_or(&nothing);
     let mut entries = Entries::of(live, resource);
     if current.is_some() && entries.0.is_empty() {
@@ -93,19 +95,19 @@ pub fn apply(
             name: "before-first-apply",
             ..*manager
         };
-        let difference = difference(resource, (&empty(resource), live), &unknown);
+        let difference = difference(resource, &empty(resource), live, &unknown);
         entries.update(resource, difference, &unknown);
     }
     let owner = Owner::of(manager, Operation::Apply, resource);
-    let former = entries.0.remove(&owner).unwrap_or_default();
+    let previous = entries.0.remove(&owner).unwrap_or_default();
     let mut fields = fields_of(configuration, schema);
     let mut object = merge::merge(live, configuration, schema);
-    if !former.fields.is_empty() {
+    if !previous.fields.is_empty() {
         let mut owned = fields.clone();
         entries.0.values().for_each(|it| owned.add(&it.fields));
-        object = merge::prune(&object, former.fields, owned, schema);
+        object = merge::prune(&object, previous.fields, owned, schema);
     }
-    let difference = difference(resource, (live, &object), manager);
+    let difference = difference(resource, live, &object, manager);
     let is_kubectl = manager.name == last_applied::MANAGER;
     if !force && entries.check_conflicts(&difference.changed).is_err() {
         let mut contested = difference.changed.clone();
@@ -117,9 +119,10 @@ pub fn apply(
     keep_ownable(&mut fields, resource, manager);
     let entry = Entry {
         api_version: resource.api_version(),
-        time: match object == *live {
-            true => former.time,
-            false => time::format(manager.now),
+        time: if object == *live {
+            previous.time
+        } else {
+            time::format(manager.now)
         },
         fields,
     };
@@ -171,7 +174,8 @@ pub fn record_scale(resource: &Resource, parent: &mut Value, manager: &Manager<'
 }
 
 fn check_configuration(resource: &Resource, configuration: &Value) -> Result<(), Status> {
-    let (version, kind) = (resource.api_version(), &resource.kind_name);
+    let version = resource.api_version();
+    let kind = &resource.kind_name;
     if configuration["apiVersion"] != version.as_str() || configuration["kind"] != kind.as_str() {
         let sent = text(&configuration["apiVersion"]);
         return Err(Status::bad_request(format!(
@@ -185,7 +189,8 @@ fn check_configuration(resource: &Resource, configuration: &Value) -> Result<(),
         return Err(Status::bad_request("metadata.managedFields must be nil"));
     }
     check_keys(configuration, resource.schema()).map_err(|problem| {
-        let (namespace, name) = (text(&metadata["namespace"]), text(&metadata["name"]));
+        let namespace = text(&metadata["namespace"]);
+        let name = text(&metadata["name"]);
         Status::bad_request(format!(
             "failed to create typed patch object ({namespace}/{name}; {version}, Kind={kind}): \
              {problem}"
@@ -200,11 +205,7 @@ fn empty(resource: &Resource) -> Value {
     }
 }
 
-fn difference(
-    resource: &Resource,
-    (old, new): (&Value, &Value),
-    manager: &Manager<'_>,
-) -> Difference {
+fn difference(resource: &Resource, old: &Value, new: &Value, manager: &Manager<'_>) -> Difference {
     let mut difference = compare(Some(old), Some(new), resource.schema());
     keep_ownable(&mut difference.changed, resource, manager);
     keep_ownable(&mut difference.removed, resource, manager);

@@ -14,13 +14,17 @@ pub(crate) fn replay(recording: &str) {
     let mut lines = (recording.lines()).map(|it| serde_json::from_str::<Value>(it).unwrap());
     let header = lines.next().unwrap();
     let registry = Registry::new(items(&header["definitions"]).iter().map(definition));
-    let (mut resource, mut stored, mut recorded) = (None, None, json!({}));
-    let (mut failures, mut failed_case) = (Vec::new(), Value::Null);
+    let mut resource = None;
+    let mut stored = None;
+    let mut recorded = json!({});
+    let mut failures = Vec::new();
+    let mut failed_case = Value::Null;
     for step in lines {
         if step["step"] == 0 {
             let body = &step["body"];
             resource = registry.find_kind(text(&body["apiVersion"]), text(&body["kind"]));
-            (stored, recorded) = (None, json!({}));
+            stored = None;
+            recorded = json!({});
         }
         if step["case"] == failed_case || is_defect(&step) {
             continue;
@@ -40,17 +44,16 @@ pub(crate) fn replay(recording: &str) {
             failed_case = step["case"].clone();
         }
         if let (Ok(object), false) = (result, step["dry_run"] == true) {
-            (stored, recorded) = (Some(object), expected);
+            stored = Some(object);
+            recorded = expected;
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 fn definition(sent: &Value) -> Value {
-    let (resource, mut object) = (
-        crate::Kind::CustomResourceDefinition.resource(),
-        sent.clone(),
-    );
+    let resource = crate::Kind::CustomResourceDefinition.resource();
+    let mut object = sent.clone();
     complete(resource, &mut object, None);
     prepare(resource, &mut object, None);
     object
@@ -84,7 +87,8 @@ fn write(resource: &Resource, current: Option<&Value>, step: &Value) -> Result<V
         subresource: text(&step["subresource"]),
         now: Timestamp(0),
     };
-    let (verb, body) = (text(&step["verb"]), &step["body"]);
+    let verb = text(&step["verb"]);
+    let body = &step["body"];
     let patched = |kind| patch::apply(resource, kind, current.unwrap(), body);
     let mut object = match verb {
         "apply" => apply(resource, current, body, &manager, step["force"] == true)?,
@@ -110,9 +114,10 @@ fn write(resource: &Resource, current: Option<&Value>, step: &Value) -> Result<V
     }
     object["metadata"]["namespace"] = "test".into();
     let errors = crate::validate(resource, &object, current);
-    match errors.is_empty() {
-        true => Ok(object),
-        false => Err(Status::invalid(resource, "", errors)),
+    if errors.is_empty() {
+        Ok(object)
+    } else {
+        Err(Status::invalid(resource, "", errors))
     }
 }
 

@@ -40,7 +40,8 @@ fn writes_have_the_results_that_kubernetes_gives() {
 fn appliers_come_first_and_then_the_oldest_entries() {
     let object = updated(None, "a", &at("zed", 1));
     let object = updated(Some(&object), "b", &at("bob", 2));
-    let (resource, applied) = (Kind::ConfigMap.resource(), values(json!({"c": "1"})));
+    let resource = Kind::ConfigMap.resource();
+    let applied = values(json!({"c": "1"}));
     let object = apply(resource, Some(&object), &applied, &at("eve", 3), false).unwrap();
     assert_eq!(managers(&object), ["eve", "zed", "bob"]);
     let time = &object["metadata"]["managedFields"][0]["time"];
@@ -51,7 +52,8 @@ fn appliers_come_first_and_then_the_oldest_entries() {
 fn the_oldest_of_more_than_ten_updaters_are_merged() {
     let mut object = updated(None, "k0", &at("m0", 0));
     for number in 1..12 {
-        let (key, name) = (format!("k{number}"), format!("m{number}"));
+        let key = format!("k{number}");
+        let name = format!("m{number}");
         object = updated(Some(&object), &key, &at(&name, number));
     }
     assert_eq!(managers(&object).len(), 10);

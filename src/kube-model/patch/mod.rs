@@ -77,10 +77,11 @@ pub fn apply_within(
             ));
         }
     }
-    match object.is_object() {
-        true => Ok(object),
-        false => Err(Status::bad_request(
+    if object.is_object() {
+        Ok(object)
+    } else {
+        Err(Status::bad_request(
             "the patch replaces the object with a value that is not an object",
-        )),
+        ))
     }
 }

@@ -28,7 +28,8 @@ pub(super) fn apply(object: &mut Value, patch: &Value, budget: &Budget) -> Resul
     }
     let mut work = 0;
     for (index, step) in steps.iter().enumerate() {
-        let (verb, path) = (text(&step["op"]), text(&step["path"]));
+        let verb = text(&step["op"]);
+        let path = text(&step["path"]);
         let failed = |why: &dyn std::fmt::Display| {
             let message = format!("operation {index} of the JSON patch ({verb} {path:?}): {why}");
             Status::new(422, "Invalid", message)

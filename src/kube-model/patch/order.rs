@@ -40,10 +40,13 @@ pub(super) fn positions(order: &[String]) -> BTreeMap<&str, usize> {
 pub(super) fn arrange(
     items: Vec<Value>,
     merge_key: Option<&str>,
-    (patch_order, stored_order): (&[String], &[String]),
+    patch_order: &[String],
+    stored_order: &[String],
 ) -> Result<Vec<Value>, Status> {
-    let (in_patch, in_stored) = (positions(patch_order), positions(stored_order));
-    let (mut named, mut others) = (Vec::new(), Vec::new());
+    let in_patch = positions(patch_order);
+    let in_stored = positions(stored_order);
+    let mut named = Vec::new();
+    let mut others = Vec::new();
     for item in items {
         let identity = identity(&item, merge_key)?;
         let stored = in_stored.get(identity.as_str()).copied();
@@ -54,7 +57,8 @@ pub(super) fn arrange(
     }
     named.sort_by_key(|it| it.0);
     others.sort_by_key(|it| it.0);
-    let (mut others, mut arranged) = (others.into_iter().peekable(), Vec::new());
+    let mut others = others.into_iter().peekable();
+    let mut arranged = Vec::new();
     for (_, stored, item) in named {
         while let Some((_, other)) = others.next_if(|it| Some(it.0) < stored) {
             arranged.push(other);

@@ -45,7 +45,8 @@ pub(super) fn merge_map(
             merge_in_order(
                 object,
                 name,
-                (patch.get(name), order),
+                patch.get(name),
+                order,
                 schema_of(name),
                 budget,
             )?;
@@ -124,7 +125,8 @@ fn retain_keys(object: &mut Object, patch: &Object) -> Result<(), Status> {
 fn merge_in_order(
     object: &mut Object,
     name: &str,
-    (patch, order): (Option<&Value>, &Value),
+    patch: Option<&Value>,
+    order: &Value,
     schema: Option<Schema<'_>>,
     budget: &Budget,
 ) -> Result<(), Status> {
@@ -157,7 +159,7 @@ fn merge_in_order(
         (None | Some(Value::Null), None) => return Ok(()),
         (Some(_), _) => return Err(malformed(name)),
     };
-    let items = arrange(items, merge_key, (&order, &stored_order))?;
+    let items = arrange(items, merge_key, &order, &stored_order)?;
     object.insert(name.to_owned(), Value::Array(items));
     Ok(())
 }
@@ -176,7 +178,8 @@ fn merge_list(
     let merge_key = schema.and_then(Schema::merge_key);
     let (directives, plain): (Vec<_>, Vec<_>) =
         patch.iter().partition(|it| it.get(DIRECTIVE).is_some());
-    let (mut deleted, mut replaces) = (BTreeSet::new(), false);
+    let mut deleted = BTreeSet::new();
+    let mut replaces = false;
     for item in directives {
         match item[DIRECTIVE].as_str() {
             Some("delete") => drop(deleted.insert(identity(item, merge_key)?)),
@@ -189,7 +192,9 @@ fn merge_list(
         return Ok(Vec::new());
     }
     let length = list.len();
-    let (mut items, mut order, mut first) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let mut items = Vec::new();
+    let mut order = Vec::new();
+    let mut first = BTreeMap::new();
     for item in std::mem::take(list) {
         let identity = identity(&item, merge_key).unwrap_or_default();
         let is_duplicate = merge_key.is_none() && first.contains_key(&identity);
@@ -199,7 +204,8 @@ fn merge_list(
             items.push(item);
         }
     }
-    let (kept, patch_order) = (items.len(), identities(plain.iter().copied(), merge_key)?);
+    let kept = items.len();
+    let patch_order = identities(plain.iter().copied(), merge_key)?;
     for (item, identity) in plain.into_iter().zip(&patch_order) {
         match (first.get(identity).map(|it| &mut items[*it]), item) {
             (Some(Value::Object(stored)), Value::Object(patch)) => {
@@ -213,7 +219,7 @@ fn merge_list(
             }
         }
     }
-    *list = arrange(items, merge_key, (&patch_order, &order[..kept]))?;
+    *list = arrange(items, merge_key, &patch_order, &order[..kept])?;
     // In Kubernetes, as many new items as were deleted count as stored at the end of the list.
     order.truncate(length);
     Ok(order)

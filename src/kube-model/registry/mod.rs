@@ -77,7 +77,8 @@ impl Resource {
     }
 
     fn of_definition(definition: &Value, version: &Value) -> Self {
-        let (spec, names) = (&definition["spec"], &definition["spec"]["names"]);
+        let spec = &definition["spec"];
+        let names = &definition["spec"]["names"];
         let is_enabled = |name: &&str| version["subresources"][*name].is_object();
         Self {
             kind: Kind::Custom,

@@ -20,7 +20,8 @@ impl Registry {
             }));
             return Some(json!({"paths": paths}));
         }
-        let (mut paths, mut schemas) = (Object::new(), Object::new());
+        let mut paths = Object::new();
+        let mut schemas = Object::new();
         for resource in self.resources().filter(|it| it.prefix() == prefix) {
             let name = add_kind(&mut schemas, resource);
             add_paths(&mut paths, resource, &name);

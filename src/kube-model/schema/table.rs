@@ -43,7 +43,8 @@ impl Table {
     }
 
     fn add_struct(&mut self, header: &'static str) {
-        let (mut words, index) = (header.split(' '), self.structs.len());
+        let mut words = header.split(' ');
+        let index = self.structs.len();
         let mut definition = Struct {
             name: words.next().unwrap_or_default(),
             ..Struct::default()
@@ -72,7 +73,8 @@ impl Table {
 
     fn field(&self, line: &'static str) -> Option<Field> {
         let mut words = line.split_whitespace();
-        let (name, numbers) = (words.next()?, words.next()?);
+        let name = words.next()?;
+        let numbers = words.next()?;
         let (embedded_in, number) = numbers.split_once('.').unwrap_or(("0", numbers));
         let mut field = Field {
             name: name.into(),

@@ -143,8 +143,10 @@ fn compare_causes(status: &Status, answer: &[&str]) -> Vec<String> {
 fn writes_get_the_answers_of_the_reference() {
     let mut lines = include_str!("writes.txt").lines().peekable();
     let mut registry = Registry::default();
-    let (mut sent, mut stored) = (Value::Null, Value::Null);
-    let (mut failures, mut cases) = (Vec::new(), 0);
+    let mut sent = Value::Null;
+    let mut stored = Value::Null;
+    let mut failures = Vec::new();
+    let mut cases = 0;
     let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap();
     while let Some(line) = lines.next() {
         let answer = Vec::from_iter(std::iter::from_fn(|| {

@@ -15,7 +15,8 @@ const SOURCES: [(&str, &str); 5] = [
 ];
 
 pub(super) fn spec(spec: At<'_, '_>) {
-    let (least, most) = (spec.get("minReplicas"), spec.get("maxReplicas"));
+    let least = spec.get("minReplicas");
+    let most = spec.get("maxReplicas");
     least.at_least(1, "must be greater than or equal to 1");
     most.at_least(1, "must be greater than 0");
     let why = "must be greater than or equal to `minReplicas`";
@@ -82,7 +83,8 @@ fn metric_source(kind: &str, source: At<'_, '_>) {
     if !matches!(target_type.text(), "Utilization" | "Value" | "AverageValue") {
         target_type.invalid("must be either Utilization, Value, or AverageValue");
     }
-    let (average, utilization) = (target.get("averageValue"), target.get("averageUtilization"));
+    let average = target.get("averageValue");
+    let utilization = target.get("averageUtilization");
     for amount in [target.get("value"), average] {
         if amount
             .quantity()

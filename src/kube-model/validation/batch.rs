@@ -23,10 +23,8 @@ pub(super) fn job(job: At<'_, '_>, old: Option<&Value>) {
 }
 
 fn generated_labels(job: At<'_, '_>) {
-    let (name, uid) = (
-        &job.value["metadata"]["name"],
-        &job.value["metadata"]["uid"],
-    );
+    let name = &job.value["metadata"]["name"];
+    let uid = &job.value["metadata"]["uid"];
     for (key, label) in job.get("spec.template.metadata.labels").entries() {
         let expected = match key.strip_prefix("batch.kubernetes.io/").unwrap_or(key) {
             "job-name" => name,
@@ -87,7 +85,8 @@ fn job_spec(spec: At<'_, '_>) {
 }
 
 fn update(spec: At<'_, '_>, old_job: &Value) {
-    let (new, old) = (spec.value, &old_job["spec"]);
+    let new = spec.value;
+    let old = &old_job["spec"];
     if new["completionMode"] != "Indexed" {
         spec.immutable(old, &["completions"]);
     } else if new["completions"] != old["completions"] && new["completions"] != new["parallelism"] {
@@ -118,7 +117,8 @@ fn update(spec: At<'_, '_>, old_job: &Value) {
 
 pub(super) fn cron_job(cron_job: At<'_, '_>) {
     let spec = cron_job.get("spec");
-    let (schedule, zone) = (spec.get("schedule"), spec.get("timeZone"));
+    let schedule = spec.get("schedule");
+    let zone = spec.get("timeZone");
     if schedule.text().contains("TZ") {
         schedule.invalid("cannot use TZ or CRON_TZ in schedule, use timeZone field instead");
     } else if schedule.require()
@@ -162,7 +162,8 @@ fn cron(schedule: &str) -> Result<(), String> {
     }
     let fields = Vec::from_iter(schedule.split_whitespace());
     if fields.len() != 5 {
-        let (count, list) = (fields.len(), fields.join(" "));
+        let count = fields.len();
+        let list = fields.join(" ");
         return Err(format!(
             "expected exactly 5 fields, found {count}: [{list}]"
         ));

@@ -30,7 +30,8 @@ pub(super) const FILE_FIELDS: &[&str] = &[
 
 pub(super) fn containers(spec: At<'_, '_>, volumes: &BTreeSet<&str>) {
     spec.get("containers").require();
-    let (mut seen, mut host_ports) = (BTreeSet::new(), BTreeSet::new());
+    let mut seen = BTreeSet::new();
+    let mut host_ports = BTreeSet::new();
     for list in ["containers", "initContainers"] {
         for container in spec.get(list).items() {
             container.get("name").check_required(names::dns_label);
@@ -67,7 +68,8 @@ pub(super) fn containers(spec: At<'_, '_>, volumes: &BTreeSet<&str>) {
 fn ports(container: At<'_, '_>, has_host_network: bool, host_ports: &mut BTreeSet<String>) {
     let mut seen = BTreeSet::new();
     for port in container.get("ports").items() {
-        let (number, host) = (port.get("containerPort"), port.get("hostPort"));
+        let number = port.get("containerPort");
+        let host = port.get("hostPort");
         port.get("name").check_if_set(names::port_name);
         port.get("name").unique(&mut seen);
         match number.integer() {
@@ -79,7 +81,8 @@ fn ports(container: At<'_, '_>, has_host_network: bool, host_ports: &mut BTreeSe
         if !host.is_set() {
             continue;
         }
-        let (protocol, address) = (text(&port.value["protocol"]), text(&port.value["hostIP"]));
+        let protocol = text(&port.value["protocol"]);
+        let address = text(&port.value["hostIP"]);
         let key = format!("{protocol}/{address}/{}", host.value);
         if !host_ports.insert(key.clone()) {
             host.with(&key.into()).duplicate();
@@ -160,7 +163,8 @@ pub(super) fn field_reference(reference: At<'_, '_>, supported: &[&str]) {
 
 /// Checks a reference of the downward API to a container's request or limit.
 pub(super) fn resource_reference(reference: At<'_, '_>) {
-    let (resource, divisor) = (reference.get("resource"), reference.get("divisor"));
+    let resource = reference.get("resource");
+    let divisor = reference.get("divisor");
     if !reference.is_set() || !resource.require() {
         return;
     }
@@ -186,10 +190,12 @@ pub(super) fn resource_reference(reference: At<'_, '_>) {
 }
 
 fn mounts(container: At<'_, '_>, volumes: &BTreeSet<&str>) {
-    let (list, mut paths) = (container.get("volumeMounts"), BTreeSet::new());
+    let list = container.get("volumeMounts");
+    let mut paths = BTreeSet::new();
     let is_privileged = container.value["securityContext"]["privileged"] == true;
     for mount in list.items() {
-        let (name, path) = (mount.get("name"), mount.get("mountPath"));
+        let name = mount.get("name");
+        let path = mount.get("mountPath");
         name.require();
         if !volumes.contains(name.text()) {
             name.report(|path| FieldError::not_found(path, name.value));
@@ -289,7 +295,8 @@ pub(super) fn identity_and_profiles(context: At<'_, '_>) {
         let Some(profile) = context.optional(name) else {
             continue;
         };
-        let (kind, file) = (profile.get("type"), profile.get("localhostProfile"));
+        let kind = profile.get("type");
+        let file = profile.get("localhostProfile");
         if kind.require_with(&format!("type is required when {name} is set")) {
             kind.one_of(&["Localhost", "RuntimeDefault", "Unconfined"]);
         }

@@ -29,7 +29,8 @@ impl<'v> At<'v, '_> {
 
     /// Moves to a value that errors report under another name than its own.
     pub(super) fn named<'w, 'p>(&'p self, name: &'p str, value: &'w Value) -> At<'w, 'p> {
-        let (path, errors) = (Path::Field(&self.path, name), self.errors);
+        let path = Path::Field(&self.path, name);
+        let errors = self.errors;
         At {
             value,
             path,
@@ -40,7 +41,8 @@ impl<'v> At<'v, '_> {
 
     /// Returns the same position with another value.
     pub(super) fn with<'w>(&self, value: &'w Value) -> At<'w, '_> {
-        let (path, errors) = (self.path, self.errors);
+        let path = self.path;
+        let errors = self.errors;
         At {
             value,
             path,
@@ -71,7 +73,8 @@ impl<'v> At<'v, '_> {
         'v: 'p,
     {
         entries(self.value).map(|(key, value)| {
-            let (path, errors) = (Path::Key(&self.path, key), self.errors);
+            let path = Path::Key(&self.path, key);
+            let errors = self.errors;
             let at = At {
                 value,
                 path,

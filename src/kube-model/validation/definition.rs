@@ -14,7 +14,8 @@ const APPROVAL: &str = "api-approved.kubernetes.io";
 
 pub(super) fn definition(definition: At<'_, '_>, old: Option<&Value>) {
     let spec = definition.get("spec");
-    let (name, group) = (definition.get("metadata.name"), spec.get("group"));
+    let name = definition.get("metadata.name");
+    let group = spec.get("group");
     if name.text() != format!("{}.{}", spec.get("names.plural").text(), group.text()) {
         name.invalid("must be spec.names.plural+\".\"+spec.group");
     }
@@ -156,7 +157,8 @@ fn scale_paths(scale: At<'_, '_>) {
 
 fn column(column: At<'_, '_>) {
     column.get("name").require();
-    let (kind, types) = (column.get("type"), "boolean,date,integer,number,string");
+    let kind = column.get("type");
+    let types = "boolean,date,integer,number,string";
     if !types.split(',').any(|it| it == kind.text()) {
         kind.invalid(&format!("must be one of {types}"));
     }

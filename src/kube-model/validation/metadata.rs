@@ -27,11 +27,9 @@ fn name_rule(resource: &Resource) -> Rule {
 pub(super) fn object_meta(meta: At<'_, '_>, resource: &Resource, current: Option<&Value>) {
     let old = current.map(|it| &it["metadata"]);
     if old.is_none() {
-        let (rule, prefix, name) = (
-            name_rule(resource),
-            meta.get("generateName"),
-            meta.get("name"),
-        );
+        let rule = name_rule(resource);
+        let prefix = meta.get("generateName");
+        let name = meta.get("name");
         if prefix.is_set() {
             // A suffix follows, so the prefix may end with a hyphen.
             let shortened = prefix.text().strip_suffix('-').map(|it| format!("{it}a"));
@@ -126,7 +124,8 @@ fn finalizers(list: At<'_, '_>, resource: &Resource, old: Option<&Value>) {
 pub(super) fn selector(selector: At<'_, '_>) {
     labels(selector.get("matchLabels"));
     for expression in selector.get("matchExpressions").items() {
-        let (operator, values) = (expression.get("operator"), expression.get("values"));
+        let operator = expression.get("operator");
+        let values = expression.get("values");
         if !set_operator(operator.text(), values) {
             operator.invalid("not a valid selector operator");
         }

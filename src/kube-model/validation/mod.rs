@@ -81,7 +81,8 @@ fn check(
     if resource.verbs.contains(&"update") {
         metadata::object_meta(root.get("metadata"), resource, current);
     }
-    let (spec, old_spec) = (root.get("spec"), current.map(|it| &it["spec"]));
+    let spec = root.get("spec");
+    let old_spec = current.map(|it| &it["spec"]);
     match resource.kind {
         Kind::Pod => pod::pod(spec, old_spec),
         Kind::Deployment => workload::deployment(spec, old_spec),

@@ -46,11 +46,13 @@ pub(super) fn ingress(ingress: At<'_, '_>, old: Option<&Value>) {
 }
 
 fn route(route: At<'_, '_>) {
-    let (kind, path) = (route.get("pathType"), route.get("path"));
+    let kind = route.get("pathType");
+    let path = route.get("path");
     if !kind.require_with("pathType must be specified") {
         return;
     }
-    let (text, is_strict) = (path.text(), matches!(kind.text(), "Exact" | "Prefix"));
+    let text = path.text();
+    let is_strict = matches!(kind.text(), "Exact" | "Prefix");
     if (is_strict || path.is_set()) && !text.starts_with('/') {
         path.invalid_as(text, "must be an absolute path");
     }
@@ -133,7 +135,8 @@ pub(super) fn policy(spec: At<'_, '_>) {
 }
 
 fn port(rule: At<'_, '_>) {
-    let (port, end) = (rule.get("port"), rule.get("endPort"));
+    let port = rule.get("port");
+    let end = rule.get("endPort");
     rule.get("protocol").one_of(&["TCP", "UDP", "SCTP"]);
     port.port();
     match port.integer() {

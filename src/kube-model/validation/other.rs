@@ -26,7 +26,8 @@ fn entry<'v, 'p>(map: &'p At<'v, '_>, key: &'p str) -> At<'v, 'p> {
 }
 
 pub(super) fn config_map(map: At<'_, '_>, old: Option<&Value>) {
-    let (data, mut size) = (map.get("data"), 0);
+    let data = map.get("data");
+    let mut size = 0;
     for (key, value) in data.entries() {
         value.check_text(key, names::data_key);
         if !map.value["binaryData"][key].is_null() {
@@ -49,7 +50,8 @@ pub(super) fn secret(secret: At<'_, '_>, old: Option<&Value>) {
         secret.immutable(old, &["type"]);
     }
     frozen(secret, old);
-    let (data, mut size) = (secret.get("data"), 0);
+    let data = secret.get("data");
+    let mut size = 0;
     for (key, value) in data.entries() {
         value.check_text(key, names::data_key);
         size += decoded_len(value.text());
@@ -105,10 +107,8 @@ pub(super) fn event(event: At<'_, '_>, resource: &Resource, old: Option<&Value>)
         "" => &event.value["involvedObject"],
         _ => &event.value["regarding"],
     };
-    let (namespace, theirs) = (
-        event.get("metadata.namespace").text(),
-        text(&subject["namespace"]),
-    );
+    let namespace = event.get("metadata.namespace").text();
+    let theirs = text(&subject["namespace"]);
     let is_consistent = match theirs {
         "" => matches!(namespace, "default" | "kube-system"),
         _ => theirs == namespace || event.has("eventTime"),

@@ -99,7 +99,8 @@ fn security_context(spec: At<'_, '_>) {
 
 fn dns_config(spec: At<'_, '_>) {
     let config = spec.get("dnsConfig");
-    let (servers, searches) = (config.get("nameservers"), config.get("searches"));
+    let servers = config.get("nameservers");
+    let searches = config.get("searches");
     if spec.value["dnsPolicy"] == "None"
         && config.require_with("must provide `dnsConfig` when `dnsPolicy` is None")
     {

@@ -41,7 +41,8 @@ pub(super) fn binding(binding: At<'_, '_>, is_namespaced: bool, old: Option<&Val
         .one_of(&["Role", "ClusterRole"][usize::from(!is_namespaced)..]);
     role.get("name").check_required(names::path_segment);
     for subject in binding.get("subjects").items() {
-        let (name, group) = (subject.get("name"), subject.get("apiGroup"));
+        let name = subject.get("name");
+        let group = subject.get("apiGroup");
         name.require();
         match subject.get("kind").text() {
             "ServiceAccount" => {
@@ -63,10 +64,8 @@ pub(super) fn binding(binding: At<'_, '_>, is_namespaced: bool, old: Option<&Val
 }
 
 pub(super) fn access_review(spec: At<'_, '_>, names_subject: bool) {
-    let (resource, other) = (
-        spec.get("resourceAttributes"),
-        spec.get("nonResourceAttributes"),
-    );
+    let resource = spec.get("resourceAttributes");
+    let other = spec.get("nonResourceAttributes");
     match (resource.is_set(), other.is_set()) {
         (true, true) => other.invalid("cannot be specified in combination with resourceAttributes"),
         (false, false) => {

@@ -50,7 +50,8 @@ fn amount(name: &str, amount: At<'_, '_>) {
 }
 
 pub(super) fn requirements(resources: At<'_, '_>) {
-    let (limits, requests) = (resources.get("limits"), resources.get("requests"));
+    let limits = resources.get("limits");
+    let requests = resources.get("requests");
     for (name, value) in limits.entries().chain(requests.entries()) {
         value.check_text(name, container_resource_name);
         amount(name, value);

@@ -40,7 +40,8 @@ fn weight(weight: At<'_, '_>) {
 
 fn node_term(term: At<'_, '_>) {
     for expression in term.get("matchExpressions").items() {
-        let (operator, values) = (expression.get("operator"), expression.get("values"));
+        let operator = expression.get("operator");
+        let values = expression.get("values");
         if matches!(operator.text(), "Gt" | "Lt") {
             if values.count() != 1 {
                 values.required("must be specified single value when `operator` is 'Lt' or 'Gt'");
@@ -51,7 +52,8 @@ fn node_term(term: At<'_, '_>) {
         expression.get("key").check(names::qualified_name);
     }
     for expression in term.get("matchFields").items() {
-        let (operator, values) = (expression.get("operator"), expression.get("values"));
+        let operator = expression.get("operator");
+        let values = expression.get("values");
         if !matches!(operator.text(), "In" | "NotIn") {
             operator.invalid("not a valid selector operator");
         } else if values.count() != 1 {
@@ -96,7 +98,8 @@ pub(super) fn spread_constraints(list: At<'_, '_>) {
 
 pub(super) fn tolerations(list: At<'_, '_>) {
     for toleration in list.items() {
-        let (operator, effect) = (toleration.get("operator"), toleration.get("effect"));
+        let operator = toleration.get("operator");
+        let effect = toleration.get("effect");
         toleration.get("key").check_if_set(names::qualified_name);
         if !toleration.has("key") && operator.value != "Exists" {
             operator.invalid_as(
@@ -126,7 +129,8 @@ pub(super) fn node(node: At<'_, '_>) {
     // Kubernetes reports taints under metadata.
     let taints = node.named("metadata.taints", &node.value["spec"]["taints"]);
     for taint in taints.items() {
-        let (key, effect) = (taint.get("key"), taint.get("effect"));
+        let key = taint.get("key");
+        let effect = taint.get("effect");
         key.check(names::qualified_name);
         taint.get("value").check(names::label_value);
         if effect.require() {
@@ -139,7 +143,8 @@ pub(super) fn node(node: At<'_, '_>) {
 }
 
 pub(super) fn priority_class(class: At<'_, '_>, old: Option<&Value>) {
-    let (name, value) = (class.get("metadata.name"), class.get("value"));
+    let name = class.get("metadata.name");
+    let value = class.get("value");
     match (name.text(), value.integer()) {
         ("system-node-critical", Some(2_000_001_000))
         | ("system-cluster-critical", Some(2_000_000_000)) => {}

@@ -12,7 +12,8 @@ use crate::json::text;
 
 pub(super) fn service(spec: At<'_, '_>, old: Option<&Value>) {
     let kind = text(&spec.value["type"]);
-    let (addresses, is_headless) = (spec.get("clusterIPs"), spec.value["clusterIP"] == "None");
+    let addresses = spec.get("clusterIPs");
+    let is_headless = spec.value["clusterIP"] == "None";
     if kind == "ExternalName" {
         external_name(spec);
     } else if !is_headless {
@@ -86,10 +87,12 @@ fn external_name(spec: At<'_, '_>) {
 }
 
 fn ports(list: At<'_, '_>, service_type: &str) {
-    let (mut seen, mut numbers, mut node_ports) =
-        (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut seen = BTreeSet::new();
+    let mut numbers = BTreeSet::new();
+    let mut node_ports = BTreeSet::new();
     for port in list.items() {
-        let (name, protocol) = (port.get("name"), port.get("protocol"));
+        let name = port.get("name");
+        let protocol = port.get("protocol");
         if list.count() > 1 {
             name.require();
         }
@@ -139,7 +142,8 @@ pub(super) fn endpoints(endpoints: At<'_, '_>) {
 }
 
 pub(super) fn endpoint_slice(slice: At<'_, '_>, old: Option<&Value>) {
-    let (kind, endpoints) = (slice.get("addressType"), slice.get("endpoints"));
+    let kind = slice.get("addressType");
+    let endpoints = slice.get("endpoints");
     if kind.require() {
         kind.one_of(&["FQDN", "IPv4", "IPv6"]);
     }

@@ -57,7 +57,8 @@ fn structure(schema: At<'_, '_>, place: &str) {
         .get("x-kubernetes-map-type")
         .one_of(&["atomic", "granular"]);
     list_type(schema);
-    let (item, additional) = (schema.get("items"), schema.get("additionalProperties"));
+    let item = schema.get("items");
+    let additional = schema.get("additionalProperties");
     if item.value.is_object() {
         structure(item, "for specified array items");
     } else if kind.value == "array" {
@@ -148,7 +149,8 @@ fn constraint(schema: At<'_, '_>, allows_types: bool) {
 }
 
 fn list_type(schema: At<'_, '_>) {
-    let (list_type, keys) = (schema.get(LIST_TYPE), schema.get(LIST_KEYS));
+    let list_type = schema.get(LIST_TYPE);
+    let keys = schema.get(LIST_KEYS);
     list_type.one_of(&["atomic", "set", "map"]);
     if list_type.is_set() && schema.value["type"] != "array" {
         schema
@@ -180,7 +182,8 @@ fn list_type(schema: At<'_, '_>) {
 }
 
 fn default_value(schema: &Value, default: At<'_, '_>) {
-    let (mut value, mut pruner) = (default.value.clone(), Pruner::default());
+    let mut value = default.value.clone();
+    let mut pruner = Pruner::default();
     if let Err(why) = custom::prune(&mut pruner, schema, &mut value, &Path::Root, false) {
         return default.invalid(&why);
     }

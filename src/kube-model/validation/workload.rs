@@ -9,7 +9,8 @@ use crate::selector;
 
 /// Checks that a selector is valid and selects the pods of the template.
 pub(super) fn selects_template(spec: At<'_, '_>) {
-    let (selector, labels) = (spec.get("selector"), spec.get("template.metadata.labels"));
+    let selector = spec.get("selector");
+    let labels = spec.get("template.metadata.labels");
     metadata::selector(selector);
     let is_selected = match selector::from_json(selector.value) {
         Ok(parsed) => selector.is_set() && parsed.matches(|key| labels.value[key].as_str()),
@@ -45,10 +46,8 @@ pub(super) fn replica_set(spec: At<'_, '_>, old: Option<&Value>) {
 
 pub(super) fn deployment(spec: At<'_, '_>, old: Option<&Value>) {
     replica_set(spec, old);
-    let (strategy, rolling) = (
-        spec.get("strategy.type"),
-        spec.get("strategy.rollingUpdate"),
-    );
+    let strategy = spec.get("strategy.type");
+    let rolling = spec.get("strategy.rollingUpdate");
     match strategy.text() {
         "Recreate" => rolling.forbid("may not be specified when strategy `type` is 'Recreate'"),
         "RollingUpdate" => {

@@ -83,7 +83,8 @@ fn status(node: &Node, name: &str) -> Value {
         NodeState::Ready => ("True", ("KubeletReady", "the node is ready")),
         NodeState::Unknown | NodeState::Down => ("Unknown", ("NodeStatusUnknown", node.reason())),
     };
-    let (problems, joined_at) = (&description.condition, node.meta.created_at);
+    let problems = &description.condition;
+    let joined_at = node.meta.created_at;
     let low_disk = problems.low_disks.first().map(|it| &it.path);
     let low_disk = low_disk.or(problems.shortage.as_ref().map(|it| &it.path));
     let disk = match low_disk {

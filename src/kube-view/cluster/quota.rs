@@ -57,7 +57,8 @@ fn counted_until(state: &State, quota: &Value) -> u64 {
 }
 
 pub(crate) fn view(state: &State, document: &Document) -> Value {
-    let (mut quota, namespace) = (document.json(), &document.key.namespace);
+    let mut quota = document.json();
+    let namespace = &document.key.namespace;
     let usage = state.namespace_usage(namespace);
     let hard = &quota["spec"]["hard"];
     let used = entries(hard).map(|(entry, _)| (entry, used(state, namespace, &usage, entry)));

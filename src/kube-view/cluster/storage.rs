@@ -81,7 +81,8 @@ pub(crate) fn claim(state: &State, document: &Document) -> Value {
 pub(crate) fn volume(state: &State, name: &str) -> Option<Value> {
     let document = state.document_by_uid(name.strip_prefix("pvc-")?);
     let document = document.filter(|it| it.key.resource == CLAIMS.key())?;
-    let (location, claim) = (Location::of(state, document)?, document.json());
+    let location = Location::of(state, document)?;
+    let claim = document.json();
     let uid = derived_uid(&[name]);
     let mut volume = computed(
         Kind::PersistentVolume,
@@ -111,9 +112,10 @@ pub(crate) fn volume(state: &State, name: &str) -> Option<Value> {
         },
     });
     volume["spec"] = compact(spec, &[]);
-    volume["status"] = match location.is_lost {
-        true => json!({"phase": "Failed", "message": "the volume's node or its data is gone"}),
-        false => json!({"phase": "Bound"}),
+    volume["status"] = if location.is_lost {
+        json!({"phase": "Failed", "message": "the volume's node or its data is gone"})
+    } else {
+        json!({"phase": "Bound"})
     };
     let classes = state.documents_written(Kind::StorageClass.key());
     json::set_version(&mut volume, location.version.max(classes));

@@ -66,7 +66,8 @@ impl Event {
     }
 
     fn render(self, subject: &Subject) -> Value {
-        let ((namespace, name), resource) = (&subject.key, subject.kind.resource());
+        let (namespace, name) = &subject.key;
+        let resource = subject.kind.resource();
         let parts = [&*subject.uid, self.reason, &self.id, &self.field_path];
         let own_name = format!("{name}.{:016x}", hash(&parts) >> 64);
         let uid = derived_uid(&parts);

@@ -100,10 +100,8 @@ fn pending_load_balancer(service: &Value, at: Timestamp) -> Option<Event> {
 }
 
 fn of_condition(condition: &Value) -> Option<Event> {
-    let (at, message) = (
-        instant(&condition["lastTransitionTime"]),
-        text(&condition["message"]),
-    );
+    let at = instant(&condition["lastTransitionTime"]);
+    let message = text(&condition["message"]);
     match (text(&condition["type"]), text(&condition["reason"])) {
         ("Complete", _) => Some(Event::normal("Completed", at, "Job completed")),
         ("Suspended", _) => Some(Event::normal("Suspended", at, message)),
@@ -132,7 +130,8 @@ fn of_service(state: &State, kind: Kind, service: &Service) -> Vec<Event> {
             _ => ("RollingOut", "controller revision"),
         };
         events.extend(revision::history(service).into_values().map(|it| {
-            let (name, number) = (revision::name(it.workload), it.workload.revision);
+            let name = revision::name(it.workload);
+            let number = it.workload.revision;
             let message = format!("Rolling out {noun} {name} as revision {number}");
             Event::normal(reason, it.created_at, message).with_id(name)
         }));

@@ -15,10 +15,13 @@ pub(super) fn events(state: &State, pod: &Pod<'_>) -> Vec<Value> {
     let Some(task) = pod.task else {
         return Vec::new();
     };
-    let (created_at, updated_at) = (task.meta.created_at, task.meta.updated_at);
+    let created_at = task.meta.created_at;
+    let updated_at = task.meta.updated_at;
     let mut events = Vec::new();
     if let Some(node) = task.node.and_then(|id| state.node(id)) {
-        let (namespace, name, node) = (pod.namespace, &pod.name, state.kubernetes_node_name(node));
+        let namespace = pod.namespace;
+        let name = &pod.name;
+        let node = state.kubernetes_node_name(node);
         let message = format!("Successfully assigned {namespace}/{name} to {node}");
         events.push(Event::normal("Scheduled", created_at, message));
         if node_is_down(state, task) {
@@ -83,11 +86,9 @@ fn node_is_down(state: &State, task: &Task) -> bool {
 }
 
 fn of_container(task: &Task, report: &ContainerReport) -> Vec<Event> {
-    let (name, at, restarts) = (
-        &report.name,
-        task.meta.updated_at,
-        u64::from(report.restarts),
-    );
+    let name = &report.name;
+    let at = task.meta.updated_at;
+    let restarts = u64::from(report.restarts);
     let mut events = Vec::new();
     let started_at = report
         .started_at

@@ -90,7 +90,8 @@ impl<'a> Backends<'a> {
 
     /// Returns an object with the Service's labels, and the Service itself.
     fn object(&self, kind: Kind, name: &str) -> (Value, Value) {
-        let (document, mut service) = (self.document, self.document.json());
+        let document = self.document;
+        let mut service = self.document.json();
         let uid = derived_uid(&[&document.content.uid, kind.key(), name]);
         let key = (&*document.key.namespace, name);
         let mut object = computed(kind, key, &uid, document.meta.created_at);
@@ -292,9 +293,10 @@ pub(crate) fn affected(delta: &Delta<'_>) -> BTreeSet<Key> {
     {
         let namespace = delta.after.namespace_of(native.name());
         let mut tasks = tasks.get(namespace).into_iter().flatten();
-        let is_affected = match native.spec.api_server {
-            true => may_move_api && covers(delta.scope, namespace),
-            false => tasks.any(|(state, task)| state.selects(&native.spec.selector, task)),
+        let is_affected = if native.spec.api_server {
+            may_move_api && covers(delta.scope, namespace)
+        } else {
+            tasks.any(|(state, task)| state.selects(&native.spec.selector, task))
         };
         if is_affected {
             affected.insert(service::key_of(delta.after, native));
@@ -304,7 +306,8 @@ pub(crate) fn affected(delta: &Delta<'_>) -> BTreeSet<Key> {
 }
 
 pub(crate) fn affected_slices(delta: &Delta<'_>) -> Vec<Key> {
-    let (rewritten, nodes) = (rewritten(delta), delta.nodes());
+    let rewritten = rewritten(delta);
+    let nodes = delta.nodes();
     let mut keys = Vec::new();
     for service in affected(delta) {
         let [old, new] = delta.states().map(|state| slices(state, &service));

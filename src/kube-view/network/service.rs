@@ -42,8 +42,10 @@ fn add_node_addresses(state: &State, object: &mut Value) -> u64 {
 }
 
 pub(crate) fn view(state: &State, document: &Document) -> Value {
-    let (namespace, name) = (&*document.key.namespace, &*document.key.name);
-    let (mut service, mut version) = (document.json(), document.meta.version);
+    let namespace = &*document.key.namespace;
+    let name = &*document.key.name;
+    let mut service = document.json();
+    let mut version = document.meta.version;
     let spec = &mut service["spec"];
     if let Some(native) =
         native(state, (namespace, name)).filter(|_| spec["type"] != "ExternalName")
@@ -103,8 +105,9 @@ pub(crate) fn ingress(state: &State, document: &Document) -> Value {
 
 pub(crate) fn affected_ingresses(delta: &Delta<'_>) -> Vec<Key> {
     let classes = delta.everywhere().documents(Kind::IngressClass.key());
-    match classes.is_empty() && delta.nodes().is_empty() {
-        true => Vec::new(),
-        false => document_keys(delta.after, Kind::Ingress.key(), delta.scope),
+    if classes.is_empty() && delta.nodes().is_empty() {
+        Vec::new()
+    } else {
+        document_keys(delta.after, Kind::Ingress.key(), delta.scope)
     }
 }

@@ -196,7 +196,8 @@ impl<'a> Renderer<'a> {
             if !filter.matches_labels(&labels) {
                 return;
             }
-            let (shared, host) = (self.shared(pod.namespace, task, native), self.host(task));
+            let shared = self.shared(pod.namespace, task, native);
+            let host = self.host(task);
             if let Some(spec) = &shared.open_spec {
                 out.extend_from_slice(br#"{"apiVersion":"v1","kind":"Pod","metadata":"#);
                 json::write(out, &self.metadata(pod, task, &shared, labels));
@@ -262,10 +263,7 @@ impl<'a> Renderer<'a> {
         annotations.insert(TASK_ANNOTATION.to_owned(), task.id.to_string());
         let template = &shared.template;
         if template.containers.len() > 1
-            && let Some(native) = self
-                .state
-                .spec_of(task)
-                .filter(|it| it.workload().is_none())
+            && let Some(native) = self.state.spec_of(task).filter(|it| !it.is_workload())
         {
             let main = native.main_container().name.to_owned();
             annotations

@@ -193,12 +193,15 @@ impl<'a> Status<'a> {
         let mut status = Self::pending(template);
         let created_at = task.meta.created_at;
         if let Some(host) = host {
-            let pod_ip = match template.uses_host_network {
-                true => host.address,
-                false => address,
+            let pod_ip = if template.uses_host_network {
+                host.address
+            } else {
+                address
             };
-            (status.host_ip, status.host_ips) = (host.address, host.address.map(list));
-            (status.pod_ip, status.pod_ips) = (pod_ip, pod_ip.map(list));
+            status.host_ip = host.address;
+            status.host_ips = host.address.map(list);
+            status.pod_ip = pod_ip;
+            status.pod_ips = pod_ip.map(list);
             status.start_time = Some(Time(created_at));
             status.add_containers(task, template);
             status.add_conditions(task, template, host);
@@ -235,9 +238,10 @@ impl<'a> Status<'a> {
     }
 
     fn add_containers(&mut self, task: &'a Task, template: &'a Template) {
-        let waiting = match template.init_containers.is_empty() {
-            true => "ContainerCreating",
-            false => "PodInitializing",
+        let waiting = if template.init_containers.is_empty() {
+            "ContainerCreating"
+        } else {
+            "PodInitializing"
         };
         let reports = task.detail().map_or(&[][..], |it| &it.containers);
         let status =
@@ -250,7 +254,8 @@ impl<'a> Status<'a> {
     }
 
     fn add_conditions(&mut self, task: &'a Task, template: &Template, host: &Host) {
-        let (init, containers) = (&self.init_container_statuses, &self.container_statuses);
+        let init = &self.init_container_statuses;
+        let containers = &self.container_statuses;
         let is_waiting = |it: &ContainerStatus<'_>| {
             matches!(it.state, ContainerState::Waiting { .. }) && it.last_state.terminated.is_none()
         };
@@ -273,9 +278,10 @@ impl<'a> Status<'a> {
             }
         };
         let created_at = task.meta.created_at;
-        let changed_at = match task.status.state >= TaskState::Running {
-            true => task.status.applied_at,
-            false => created_at,
+        let changed_at = if task.status.state >= TaskState::Running {
+            task.status.applied_at
+        } else {
+            created_at
         };
         let lost_since = match &host.node {
             Some(node) => node.lost_since(task.id),
@@ -353,10 +359,8 @@ impl<'a> ContainerStatus<'a> {
                 started_at: Time(report.started_at.unwrap_or(task.meta.created_at)),
             },
             ContainerPhase::Exited => {
-                let (code, why) = (
-                    report.exit_code.unwrap_or(KILLED),
-                    (&*report.code, &*report.reason),
-                );
+                let code = report.exit_code.unwrap_or(KILLED);
+                let why = (&*report.code, &*report.reason);
                 ContainerState::Terminated(Terminated::new(code, why, times, id))
             }
         };
@@ -366,7 +370,8 @@ impl<'a> ContainerStatus<'a> {
         status.restart_count = report.restarts;
         status.image_id = &report.image_id;
         status.last_state.terminated = report.previous.as_ref().map(|it| {
-            let (why, times) = ((&*it.code, &*it.reason), (it.started_at, it.finished_at));
+            let why = (&*it.code, &*it.reason);
+            let times = (it.started_at, it.finished_at);
             Terminated::new(it.exit_code, why, times, Some(&it.id))
         });
         status
@@ -388,7 +393,8 @@ impl<'a> ContainerStatus<'a> {
                     (TaskState::Complete, _) => 0,
                     (_, code) => code.filter(|it| *it != 0).unwrap_or(KILLED),
                 };
-                let (why, times) = (("", task.status.err.as_str()), (since, task.status.at));
+                let why = ("", task.status.err.as_str());
+                let times = (since, task.status.at);
                 ContainerState::Terminated(Terminated::new(code, why, times, id))
             }
             (None, false) => ContainerState::Waiting {

@@ -127,7 +127,7 @@ pub(super) fn quantities(amounts: &Resources) -> impl Iterator<Item = (&'static 
 
 /// Shows the service account's files in the containers into which lowering mounted them.
 fn add_token(spec: &mut Value, native: &ServiceSpec) {
-    if native.workload().is_none() || has_token_volume(spec) {
+    if !native.is_workload() || has_token_volume(spec) {
         return;
     }
     let mut is_mounted = false;
@@ -171,7 +171,8 @@ pub(super) fn remove_token(spec: &mut Value) {
 }
 
 fn qos_class(spec: &Value) -> &'static str {
-    let (mut has_any, mut is_guaranteed) = (false, true);
+    let mut has_any = false;
+    let mut is_guaranteed = true;
     for container in CONTAINER_LISTS.iter().flat_map(|list| items(&spec[list])) {
         for resource in ["cpu", "memory"] {
             let [request, limit] = ["requests", "limits"].map(|key| {

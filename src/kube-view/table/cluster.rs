@@ -33,9 +33,10 @@ pub(super) fn node(now: Timestamp) -> Vec<Column> {
                 Some(_) => "NotReady",
                 None => "Unknown",
             };
-            match node["spec"]["unschedulable"] == true {
-                true => format!("{status},SchedulingDisabled"),
-                false => status.to_owned(),
+            if node["spec"]["unschedulable"] == true {
+                format!("{status},SchedulingDisabled")
+            } else {
+                status.to_owned()
             }
         }),
         Column::new("Roles", |node| {
@@ -110,9 +111,12 @@ pub(super) fn volume(now: Timestamp) -> Vec<Column> {
 }
 
 fn phase() -> Column {
-    Column::new("Status", |it| match is_terminating(it) {
-        true => "Terminating".to_owned(),
-        false => scalar(&it["status"]["phase"]),
+    Column::new("Status", |it| {
+        if is_terminating(it) {
+            "Terminating".to_owned()
+        } else {
+            scalar(&it["status"]["phase"])
+        }
     })
 }
 
@@ -141,10 +145,12 @@ pub(super) fn storage_class(now: Timestamp) -> Vec<Column> {
     let default = "storageclass.kubernetes.io/is-default-class";
     vec![
         Column::new("Name", move |it| {
-            let (metadata, name) = (&it["metadata"], text(&it["metadata"]["name"]));
-            match metadata["annotations"][default] == "true" {
-                true => format!("{name} (default)"),
-                false => name.to_owned(),
+            let metadata = &it["metadata"];
+            let name = text(&it["metadata"]["name"]);
+            if metadata["annotations"][default] == "true" {
+                format!("{name} (default)")
+            } else {
+                name.to_owned()
             }
         })
         .as_name(),

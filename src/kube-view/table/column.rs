@@ -130,7 +130,9 @@ pub(super) fn since(timestamp: &Value, now: Timestamp) -> String {
 /// Formats a duration with two or three significant digits, as kubectl does.
 pub(super) fn duration(length: Nanos) -> String {
     let seconds = length.0 / 1_000_000_000;
-    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
+    let minutes = seconds / 60;
+    let hours = seconds / 3600;
+    let days = seconds / 86_400;
     let pair = |major: i64, unit: char, minor: i64, minor_unit: char| match minor {
         0 => format!("{major}{unit}"),
         _ => format!("{major}{unit}{minor}{minor_unit}"),
@@ -170,7 +172,9 @@ mod tests {
 
     #[test]
     fn durations_lose_precision_as_they_grow() {
-        let (minute, hour, day) = (60, 3600, 86_400);
+        let minute = 60;
+        let hour = 3600;
+        let day = 86_400;
         for (seconds, expected) in [
             (-2, "<invalid>"),
             (-1, "0s"),

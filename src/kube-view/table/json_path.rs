@@ -80,9 +80,10 @@ impl Step {
         let children = || list.iter().chain(entries(value).map(|it| it.1));
         let position = |index: i64| {
             let distance = usize::try_from(index.unsigned_abs()).ok()?;
-            match index < 0 {
-                true => list.len().checked_sub(distance),
-                false => Some(distance),
+            if index < 0 {
+                list.len().checked_sub(distance)
+            } else {
+                Some(distance)
             }
         };
         match self {
@@ -110,7 +111,8 @@ impl Step {
 
 /// Splits off a field's name, in which a backslash escapes the next character.
 fn split_field(text: &str) -> (String, &str) {
-    let (mut name, mut chars) = (String::new(), text.char_indices());
+    let mut name = String::new();
+    let mut chars = text.char_indices();
     while let Some((at, char)) = chars.next() {
         match char {
             '.' | '[' => return (name, &text[at..]),
@@ -209,7 +211,8 @@ mod tests {
             (".conditions[-3].type", None),
             (".labels[0]", None),
         ] {
-            let (object, parsed) = (object(), JsonPath::parse(path).unwrap());
+            let object = object();
+            let parsed = JsonPath::parse(path).unwrap();
             let found = parsed.first(&object).and_then(Value::as_str);
             assert_eq!(found, expected, "{path}");
         }

@@ -90,7 +90,8 @@ fn columns(resource: &Resource, now: Timestamp) -> Vec<Column> {
 fn custom(resource: &Resource, now: Timestamp) -> Vec<Column> {
     let mut columns = vec![Column::name()];
     for defined in resource.custom.iter().flat_map(|it| &it.columns) {
-        let (path, kind) = (JsonPath::parse(&defined.json_path), defined.kind.clone());
+        let path = JsonPath::parse(&defined.json_path);
+        let kind = defined.kind.clone();
         let mut column = Column::new(&defined.name, move |object| {
             let found = path.as_ref().and_then(|path| path.first(object));
             found.map_or(Value::Null, |value| custom_cell(&kind, value, now))

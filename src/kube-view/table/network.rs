@@ -24,7 +24,8 @@ pub(super) fn service(now: Timestamp) -> Vec<Column> {
         }),
         Column::new("Port(s)", |it| {
             let ports = items(&it["spec"]["ports"]).iter().map(|it| {
-                let (port, protocol) = (&it["port"], text(&it["protocol"]));
+                let port = &it["port"];
+                let protocol = text(&it["protocol"]);
                 match it["nodePort"].as_u64() {
                     Some(node_port) => format!("{port}:{node_port}/{protocol}"),
                     None => format!("{port}/{protocol}"),
@@ -57,15 +58,19 @@ pub(super) fn endpoints(now: Timestamp) -> Vec<Column> {
                     endpoints.extend(ips.clone().map(str::to_owned));
                 }
                 for port in ports {
-                    endpoints.extend(ips.clone().map(|ip| match ip.contains(':') {
-                        true => format!("[{ip}]:{}", port["port"]),
-                        false => format!("{ip}:{}", port["port"]),
+                    endpoints.extend(ips.clone().map(|ip| {
+                        if ip.contains(':') {
+                            format!("[{ip}]:{}", port["port"])
+                        } else {
+                            format!("{ip}:{}", port["port"])
+                        }
                     }));
                 }
             }
-            match subsets.is_empty() {
-                true => NONE.to_owned(),
-                false => first_three(endpoints),
+            if subsets.is_empty() {
+                NONE.to_owned()
+            } else {
+                first_three(endpoints)
             }
         }),
         Column::age(now),
@@ -113,7 +118,8 @@ pub(super) fn ingress_class(now: Timestamp) -> Vec<Column> {
         Column::field("Controller", "spec.controller"),
         Column::new("Parameters", |it| {
             let parameters = &it["spec"]["parameters"];
-            let (kind, name) = (text(&parameters["kind"]), text(&parameters["name"]));
+            let kind = text(&parameters["kind"]);
+            let name = text(&parameters["name"]);
             match parameters["apiGroup"].as_str() {
                 _ if parameters.is_null() => NONE.to_owned(),
                 Some(group) => format!("{kind}.{group}/{name}"),

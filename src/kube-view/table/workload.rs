@@ -89,7 +89,8 @@ pub(super) fn job(now: Timestamp) -> Vec<Column> {
                 .unwrap_or("Running")
         }),
         Column::new("Completions", |job| {
-            let (spec, succeeded) = (&job["spec"], number(&job["status"]["succeeded"]));
+            let spec = &job["spec"];
+            let succeeded = number(&job["status"]["succeeded"]);
             match (spec["completions"].as_u64(), number(&spec["parallelism"])) {
                 (Some(completions), _) => format!("{succeeded}/{completions}"),
                 (None, parallelism @ 2..) => format!("{succeeded}/1 of {parallelism}"),
@@ -168,7 +169,8 @@ fn target(metric: &Value, status: &Value) -> String {
         "Object" => "object",
         _ => "external",
     };
-    let (target, current) = (&metric[source]["target"], &status[source]["current"]);
+    let target = &metric[source]["target"];
+    let current = &status[source]["current"];
     let (key, unit) = match text(&target["type"]) {
         "Utilization" => ("averageUtilization", "%"),
         "AverageValue" => ("averageValue", ""),

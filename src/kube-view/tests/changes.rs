@@ -58,7 +58,8 @@ fn any_of<T: Clone>(cluster: &mut Cluster, choices: &[T]) -> Result<T, String> {
 
 /// Returns an object that is not a workload. Few names are used, so that objects refer to each other.
 fn other_object(cluster: &mut Cluster) -> Value {
-    let (name, app) = (pick(cluster, &["a", "b"]), pick(cluster, &["a", "b"]));
+    let name = pick(cluster, &["a", "b"]);
+    let app = pick(cluster, &["a", "b"]);
     let backend = json!({"service": {"name": app, "port": {"number": 8000}}});
     let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": app});
     let hard =
@@ -181,7 +182,8 @@ fn act(cluster: &mut Cluster) -> Result<(), String> {
                     &["a", "b"]
                 },
             );
-            let (image, replicas) = (pick(cluster, &["app:1", "app:2"]), pick(cluster, &[1, 2]));
+            let image = pick(cluster, &["app:1", "app:2"]);
+            let replicas = pick(cluster, &[1, 2]);
             let mut object = workload(kind, name, image, replicas);
             if kind == Kind::Deployment {
                 object["spec"]["minReadySeconds"] = pick(cluster, &[0, 5]).into();
@@ -223,7 +225,8 @@ fn act(cluster: &mut Cluster) -> Result<(), String> {
                 TaskState::Complete,
                 TaskState::Failed,
             ];
-            let (state, ready) = (pick(cluster, &states), pick(cluster, &[true, false]));
+            let state = pick(cluster, &states);
+            let ready = pick(cluster, &[true, false]);
             cluster.report(&task, state, ready);
         }
         15 => cluster.wait(70),
@@ -253,7 +256,8 @@ fn listed(
     scope: Option<&str>,
     is_thorough: bool,
 ) -> BTreeMap<Key, Value> {
-    let (resource, filter) = (kind.resource(), Filter::default());
+    let resource = kind.resource();
+    let filter = Filter::default();
     let objects = crate::list(state, resource, scope, &filter);
     assert!(
         objects.is_sorted_by(|a, b| key_of(a) < key_of(b)),
@@ -288,7 +292,8 @@ fn listed(
 fn check(states: &[State], kind: Kind, scope: Option<&str>) {
     let mut cache = BTreeMap::new();
     for (step, pair) in states.windows(2).enumerate() {
-        let (before, after) = (&pair[0], &pair[1]);
+        let before = &pair[0];
+        let after = &pair[1];
         if step == 0 {
             cache = listed(before, kind, scope, false);
         }

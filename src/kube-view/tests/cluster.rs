@@ -48,7 +48,8 @@ impl Cluster {
         let mut first = add_node(1, Role::Manager);
         first.description.memory_bytes = 8 << 30;
         let mut init = begun_by(first);
-        (init.address_pools, init.subnet_prefix) = (vec!["10.0.0.0/8".parse().unwrap()], 24);
+        init.address_pools = vec!["10.0.0.0/8".parse().unwrap()];
+        init.subnet_prefix = 24;
         init.spec.swarmr.get_or_insert_default().kubernetes_api = Some(KubernetesApi {
             port: 6443,
             ..KubernetesApi::default()

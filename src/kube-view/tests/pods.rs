@@ -78,7 +78,9 @@ fn a_pod_goes_through_its_phases() {
     let mut report = cluster.status(&task, TaskState::Running, false);
     let detail = report.container.as_mut().unwrap().detail.as_mut().unwrap();
     let app = detail.containers.last_mut().unwrap();
-    (app.phase, app.code, app.restarts) = (ContainerPhase::Waiting, "CrashLoopBackOff".into(), 3);
+    app.phase = ContainerPhase::Waiting;
+    app.code = "CrashLoopBackOff".into();
+    app.restarts = 3;
     app.previous = Some(PreviousContainer {
         exit_code: 2,
         finished_at: cluster.now.whole_seconds(),
@@ -204,7 +206,8 @@ fn usage_appears_in_metrics_and_in_autoscalers() {
         json!({"scaleTargetRef": target, "maxReplicas": 3}),
     ));
     cluster.settle();
-    let (state, now) = (&cluster.state, cluster.now);
+    let state = &cluster.state;
+    let now = cluster.now;
     let task = state.tasks().next().unwrap();
     let usage = Usage {
         cores: Some(0.25),

@@ -25,7 +25,8 @@ pub(crate) fn target<'a>(state: &'a State, autoscaler: &Value) -> Option<&'a Ser
 pub(crate) fn view(state: &State, document: &Document) -> Value {
     let mut object = document.json();
     let service = target(state, &object);
-    let (spec, since) = (&object["spec"], document.meta.created_at);
+    let spec = &object["spec"];
+    let since = document.meta.created_at;
     let replicas = service.and_then(|it| it.spec.replicas()).unwrap_or(0);
     let conditions = match service {
         None => {
@@ -34,20 +35,22 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
         }
         Some(service) => {
             let is_active = service.spec.autoscale().is_some();
-            let active = match is_active {
-                true => ("ValidMetricFound", "the replica count follows the metrics"),
-                false => (
+            let active = if is_active {
+                ("ValidMetricFound", "the replica count follows the metrics")
+            } else {
+                (
                     "ScalingDisabled",
                     "the target is scaled to zero, or none of the metrics can be evaluated for it",
-                ),
+                )
             };
             let is_limited = replicas >= number(&spec["maxReplicas"]);
-            let limited = match is_limited {
-                true => ("TooManyReplicas", "the replica count is at its maximum"),
-                false => (
+            let limited = if is_limited {
+                ("TooManyReplicas", "the replica count is at its maximum")
+            } else {
+                (
                     "DesiredWithinRange",
                     "the replica count is within its range",
-                ),
+                )
             };
             vec![
                 condition(

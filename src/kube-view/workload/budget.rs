@@ -32,7 +32,8 @@ struct Health {
 
 impl Health {
     fn of(state: &State, namespace: &str, budget: &Value) -> Self {
-        let (mut health, mut pods) = (Self::default(), 0);
+        let mut health = Self::default();
+        let mut pods = 0;
         let selector = selector_of(budget);
         let selects = |task: &Task| selector.as_ref().is_some_and(|it| state.selects(it, task));
         for service in state
@@ -160,12 +161,11 @@ pub fn blocking_budget(state: &State, task: &Task) -> Option<String> {
         let budget = document.json();
         selector_of(&budget).filter(|it| state.selects(it, task))?;
         let health = Health::of(state, namespace, &budget);
-        let is_allowed = match is_ready(state, task) {
-            true => health.allowed() > 0,
-            false => {
-                budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
-                    || health.healthy >= health.required
-            }
+        let is_allowed = if is_ready(state, task) {
+            health.allowed() > 0
+        } else {
+            budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
+                || health.healthy >= health.required
         };
         (!is_allowed).then(|| {
             format!(

@@ -54,7 +54,7 @@ fn swarm_service<'a>(state: &'a State, kind: Kind, key: (&str, &str)) -> Option<
         let mut services = state.services().take_while(|_| qualified != name);
         services.find(|it| it.name().eq_ignore_ascii_case(&qualified) && it.name().ends_with(name))
     })?;
-    let is_it = service.spec.workload().is_none()
+    let is_it = !service.spec.is_workload()
         && state.namespace_of(service.name()) == namespace
         && identity(&service.spec, namespace) == (kind, name);
     is_it.then_some(service)
@@ -153,11 +153,13 @@ pub(crate) fn owners_of_pod(task: &Task, spec: &ServiceSpec, namespace: &str) ->
     match (kind, task.slot.run()) {
         (Kind::Pod, _) => Value::Null,
         (Kind::Deployment, _) => {
-            let (name, uid) = (revision::name(workload), revision::uid(workload));
+            let name = revision::name(workload);
+            let uid = revision::uid(workload);
             controlled_by(Kind::ReplicaSet, &name, &uid)
         }
         (Kind::CronJob, Some(run)) => {
-            let (name, uid) = (run_job_name(workload, run), run_job_uid(workload, run));
+            let name = run_job_name(workload, run);
+            let uid = run_job_uid(workload, run);
             controlled_by(Kind::Job, &name, &uid)
         }
         _ => controlled_by(kind, name, &workload.uid),

@@ -133,8 +133,10 @@ pub(super) fn replica_failure(state: &State, service: Option<&Service>) -> Optio
 }
 
 pub(super) fn deployment(state: &State, object: &Value, service: Option<&Service>) -> Value {
-    let (spec, created_at) = (&object["spec"], created_at(object));
-    let (desired, is_paused) = (number(&spec["replicas"]), spec["paused"] == true);
+    let spec = &object["spec"];
+    let created_at = created_at(object);
+    let desired = number(&spec["replicas"]);
+    let is_paused = spec["paused"] == true;
     let mut counts = Counts::of(state, service, |_| true);
     let workload = service.and_then(|it| it.spec.workload());
     // A paused Deployment's service keeps its old template.
@@ -150,21 +152,22 @@ pub(super) fn deployment(state: &State, object: &Value, service: Option<&Service
         .map_or(started_at, |it| it.max(started_at));
 
     let is_available = counts.available >= desired.saturating_sub(bounds(spec, desired).1);
-    let (since, why) = match is_available {
-        true => (
+    let (since, why) = if is_available {
+        (
             counts.last_available.unwrap_or(created_at),
             (
                 "MinimumReplicasAvailable",
                 "Deployment has minimum availability.",
             ),
-        ),
-        false => (
+        )
+    } else {
+        (
             started_at,
             (
                 "MinimumReplicasUnavailable",
                 "Deployment does not have minimum availability.",
             ),
-        ),
+        )
     };
     let available = condition("Available", truth(is_available), since, why);
 

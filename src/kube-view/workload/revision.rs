@@ -103,7 +103,8 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
             add_replicas(
                 &mut object,
                 state,
-                (service, &deployment["spec"]),
+                service,
+                &deployment["spec"],
                 workload,
                 is_own,
             );
@@ -122,7 +123,8 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
 fn add_replicas(
     set: &mut Value,
     state: &State,
-    (service, deployment): (&Service, &Value),
+    service: &Service,
+    deployment: &Value,
     workload: &Workload,
     is_own: impl Fn(&Task) -> bool,
 ) {

@@ -18,7 +18,8 @@ use crate::pod::template::pod_template;
 const UNLIMITED: u64 = i32::MAX as u64;
 
 pub(super) fn object(state: &State, service: &Service, kind: Kind, key: (&str, &str)) -> Value {
-    let (native, (namespace, name)) = (&service.spec, key);
+    let native = &service.spec;
+    let (namespace, name) = key;
     let uid = kubernetes::uid(service.id.bits());
     let mut object = computed(kind, key, &uid, service.meta.created_at);
     let metadata = &mut object["metadata"];

@@ -21,11 +21,10 @@ impl ClockJumps {
         let can_shift = state.level() >= ClusterVersion::THIRD;
         let logged = std::mem::replace(&mut self.logged, jump);
         if let Some(by) = jump.filter(|_| jump != logged) {
-            let consequence = match can_shift {
-                true => "delays and deadlines keep their remaining time",
-                false => {
-                    "schedules and timestamps are off until the cluster reaches format level 3"
-                }
+            let consequence = if can_shift {
+                "delays and deadlines keep their remaining time"
+            } else {
+                "schedules and timestamps are off until the cluster reaches format level 3"
             };
             tracing::warn!(
                 %by,

@@ -48,17 +48,18 @@ mod tests {
 
     #[test]
     fn both_machines_are_named_until_one_has_gone() {
-        let (node, now) = (NodeId::from_bits(1), Instant::now());
+        let node = NodeId::from_bits(1);
+        let now = Instant::now();
         let mut state = State::default();
         let init = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
         state.apply(1, Command::new(Timestamp(1), init));
         let mut clones = CloneTracker::default();
         assert_eq!(clones.status_message(&state, node, now), None);
         clones.heard(node, "h1 at 10.0.0.9".to_owned(), now);
-        let said = clones.status_message(&state, node, now).unwrap();
+        let message = clones.status_message(&state, node, now).unwrap();
         assert!(
-            said.contains("192.0.2.1:2377") && said.contains("10.0.0.9"),
-            "{said}"
+            message.contains("192.0.2.1:2377") && message.contains("10.0.0.9"),
+            "{message}"
         );
         assert_eq!(clones.status_message(&state, node, now + CLONE_TTL), None);
     }

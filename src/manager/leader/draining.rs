@@ -92,7 +92,8 @@ impl Draining {
                 if now < batch.began_at + CONFIRM_TIMEOUT {
                     return true;
                 }
-                let (tasks, node) = (batch.tasks.len(), laggard.id);
+                let tasks = batch.tasks.len();
+                let node = laggard.id;
                 tracing::warn!(tasks, %node, "drain timed out; stopping tasks that a node may still route to");
             }
             for task in &batch.tasks {
@@ -215,7 +216,8 @@ mod tests {
     fn a_task_is_drained_from_its_confirmation_until_it_ends() {
         let (mut state, task) = stopping();
         let stamp = |revision| Stamp { term: 1, revision };
-        let (mut draining, mut sessions) = (Draining::default(), Sessions::default());
+        let mut draining = Draining::default();
+        let mut sessions = Sessions::default();
         let mut cache = AssignmentCache::default();
         draining.note(&state, &cache.changed_tasks(&state), stamp(1));
         cache.update(&state, draining.drained());

@@ -28,7 +28,7 @@ impl Leader {
 
     pub(super) fn take_heartbeats(&mut self) {
         for (node, at) in self.heartbeats.take(&self.sessions) {
-            self.liveness.heard_at(node, at);
+            self.liveness.record_contact_at(node, at);
         }
     }
 

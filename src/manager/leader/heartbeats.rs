@@ -41,8 +41,10 @@ mod tests {
 
     #[test]
     fn only_the_latest_heartbeat_of_a_current_session_counts() {
-        let (node, dropped) = (NodeId::from_bits(1), NodeId::from_bits(2));
-        let (heartbeats, mut sessions) = (Heartbeats::default(), Sessions::default());
+        let node = NodeId::from_bits(1);
+        let dropped = NodeId::from_bits(2);
+        let heartbeats = Heartbeats::default();
+        let mut sessions = Sessions::default();
         sessions.open(node, 2, Outbox::default());
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);

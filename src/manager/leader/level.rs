@@ -123,15 +123,17 @@ async fn raise(
 fn next_entry(state: &State, level: ClusterVersion, sent: &BTreeSet<NodeId>) -> RaiseLevel {
     let unsent = state.nodes().filter(|node| !sent.contains(&node.id));
     let mut unsent: VecDeque<_> = unsent.map(|node| (node.id, &node.description)).collect();
-    let nodes = match level >= ClusterVersion::THIRD {
-        true => batch::take(&mut unsent),
+    let nodes = if level >= ClusterVersion::THIRD {
+        batch::take(&mut unsent)
+    } else {
         // Some manager would ignore all entries but the last.
-        false => unsent.drain(..).collect(),
+        unsent.drain(..).collect()
     };
     RaiseLevel {
-        level: match unsent.is_empty() {
-            true => level,
-            false => RaiseLevel::DESCRIPTIONS_ONLY,
+        level: if unsent.is_empty() {
+            level
+        } else {
+            RaiseLevel::DESCRIPTIONS_ONLY
         },
         seen: state.index(),
         nodes: nodes.into_iter().map(|(id, it)| (id, it.clone())).collect(),
@@ -155,7 +157,8 @@ mod tests {
 
     /// Returns a cluster at the first level, with 40 workers whose descriptions have `padding` bytes.
     fn cluster(padding: usize) -> State {
-        let (mut state, mut first) = (State::default(), add_node(1, Role::Manager));
+        let mut state = State::default();
+        let mut first = add_node(1, Role::Manager);
         first.description.release = None;
         apply(&mut state, Op::InitCluster(Box::new(begun_by(first))));
         for id in 2..=41 {
@@ -169,7 +172,8 @@ mod tests {
     #[test]
     fn descriptions_larger_than_a_proposal_reach_all_managers_before_the_level_rises() {
         // The follower has dropped the large field.
-        let (leader, mut follower) = (cluster(MAX_PROPOSAL_BYTES / 32), cluster(0));
+        let leader = cluster(MAX_PROPOSAL_BYTES / 32);
+        let mut follower = cluster(0);
         let mut sent = BTreeSet::new();
         for _ in 0..41 {
             let entry = next_entry(&leader, ClusterVersion::THIRD, &sent);

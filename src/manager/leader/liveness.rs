@@ -68,7 +68,7 @@ struct NodeLiveness {
 
 impl Liveness {
     /// `former` is the previous leader, if it was replaced for being unresponsive.
-    pub(crate) fn new(view: watch::Receiver<Arc<View>>, former: Option<NodeId>) -> Self {
+    pub(crate) fn new(view: watch::Receiver<Arc<View>>, previous: Option<NodeId>) -> Self {
         let began = Instant::now();
         let silent = |node| {
             let known = NodeLiveness {
@@ -84,7 +84,7 @@ impl Liveness {
         Self {
             view,
             last_check: began,
-            nodes: former.into_iter().map(silent).collect(),
+            nodes: previous.into_iter().map(silent).collect(),
         }
     }
 
@@ -97,10 +97,10 @@ impl Liveness {
     }
 
     pub(super) fn heard(&mut self, node: NodeId) {
-        self.heard_at(node, Instant::now());
+        self.record_contact_at(node, Instant::now());
     }
 
-    pub(super) fn heard_at(&mut self, node: NodeId, at: Instant) {
+    pub(super) fn record_contact_at(&mut self, node: NodeId, at: Instant) {
         let known = self.known(node);
         known.heard = known.heard.max(at);
         known.met = true;
@@ -207,7 +207,7 @@ impl Liveness {
                     && !node.goes_down()
                     && state.level() >= ClusterVersion::THIRD;
                 let grace = is_live.then(|| daemon_timeout.to_std());
-                self.check_node(node, (absence, grace), tolerated, status_message(node.id))
+                self.check_node(node, absence, grace, tolerated, status_message(node.id))
             })
             .collect();
         self.last_check = Instant::now();
@@ -217,7 +217,8 @@ impl Liveness {
     fn check_node(
         &mut self,
         node: &Node,
-        (absence, grace): (Option<Absence>, Option<Duration>),
+        absence: Option<Absence>,
+        grace: Option<Duration>,
         tolerated: Duration,
         status_message: String,
     ) -> Option<NodeObservation> {
@@ -343,9 +344,10 @@ fn evaluate(silence: Duration, met: bool, absence: Option<(Absence, Duration)>) 
     if missed_by_all >= DOWN_AFTER || silence >= NO_SESSION_TIMEOUT {
         return Verdict::Down(HEARTBEAT_FAILURE);
     }
-    match met && silence < SILENT_AFTER {
-        true => Verdict::Ready,
-        false => Verdict::Unsure,
+    if met && silence < SILENT_AFTER {
+        Verdict::Ready
+    } else {
+        Verdict::Unsure
     }
 }
 

@@ -261,14 +261,16 @@ impl Leader {
         }
         let is_change = Instant::now() >= self.retry_at && self.commit_next_batch(state).await;
         // The next turn plans on the new state, but assignments are sent right away.
-        let (state, begun) = (self.store.state(), Instant::now());
+        let state = self.store.state();
+        let begun = Instant::now();
         let assign_at = self.assigner.run(&state, &mut self.sessions);
         if is_change {
             self.store.counters().worked(Stage::Assign, begun.elapsed());
         }
-        let plan_at = match is_change || begun < self.retry_at {
-            true => Some(self.retry_at),
-            false => self.planner.wake_at(self.store.cluster_time(&state)),
+        let plan_at = if is_change || begun < self.retry_at {
+            Some(self.retry_at)
+        } else {
+            self.planner.wake_at(self.store.cluster_time(&state))
         };
         plan_at.into_iter().chain(assign_at).min()
     }

@@ -20,27 +20,28 @@ pub(super) async fn run(store: Store, term: u64, over: CancellationToken) {
     let mut states = store.watch();
     loop {
         let state = states.borrow_and_update().clone();
-        let former = state.cluster().map(|it| it.former_managers.clone());
-        let former = former.unwrap_or_default();
+        let previous = state.cluster().map(|it| it.former_managers.clone());
+        let previous = previous.unwrap_or_default();
         let request = ControlRequest::Superseded {
             term,
             managers: state.manager_addrs(),
         };
-        let notified = former.iter().map(|it| notify(&store, it, &request));
+        let notified = previous.iter().map(|it| notify(&store, it, &request));
         tokio::select! {
             () = over.cancelled() => return,
             _ = futures::future::join_all(notified) => {}
         }
         tokio::select! {
             () = over.cancelled() => return,
-            changed = states.changed(), if former.is_empty() => if changed.is_err() { return },
-            () = tokio::time::sleep(RETRY_INTERVAL), if !former.is_empty() => {}
+            changed = states.changed(), if previous.is_empty() => if changed.is_err() { return },
+            () = tokio::time::sleep(RETRY_INTERVAL), if !previous.is_empty() => {}
         }
     }
 }
 
-async fn notify(store: &Store, former: &FormerManager, request: &ControlRequest) {
-    let (node, addr) = (former.node, &former.addr);
+async fn notify(store: &Store, previous: &FormerManager, request: &ControlRequest) {
+    let node = previous.node;
+    let addr = &previous.addr;
     match ask(store.pool(), node, addr, request, RESPONSE_DEADLINE).await {
         Ok(ControlResponse::Done) => {
             tracing::info!(%node, "notified a previous manager that the cluster was recovered without it");

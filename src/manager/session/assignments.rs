@@ -25,7 +25,8 @@ pub(super) fn activity(node: NodeId) -> String {
 /// Sends `frames` the node's newest assignment whenever the previous one has been taken. `level` is
 /// the newest that the agent supports. Returns when the leader closes the session.
 pub(super) async fn stream(
-    (node, level): (NodeId, ClusterVersion),
+    node: NodeId,
+    level: ClusterVersion,
     mut assignments: watch::Receiver<Option<Arc<AssignmentParts>>>,
     frames: mpsc::Sender<Bytes>,
     leader: &LeaderHandle,
@@ -37,10 +38,14 @@ pub(super) async fn stream(
         let Some(newest) = assignments.borrow_and_update().clone() else {
             continue;
         };
-        let (old, new) = (sent.clone(), newest.clone());
-        let encoded = thread.run(move || match level >= ClusterVersion::THIRD {
-            true => chunks(old.as_deref(), &new),
-            false => whole(&new).map(|frame| vec![frame]),
+        let old = sent.clone();
+        let new = newest.clone();
+        let encoded = thread.run(move || {
+            if level >= ClusterVersion::THIRD {
+                chunks(old.as_deref(), &new)
+            } else {
+                whole(&new).map(|frame| vec![frame])
+            }
         });
         let encoded = encoded.await;
         match encoded.unwrap_or_else(|| Err("internal error".to_owned())) {
@@ -82,13 +87,14 @@ fn whole(assignment: &AssignmentParts) -> Result<Bytes, String> {
     let frame = frame(&ToAgent::Assign(Box::new(
         assignment.clone().into_assignment(),
     )))?;
-    match frame.len() > FRAME_BYTES_MAX {
-        true => Err(too_large(
+    if frame.len() > FRAME_BYTES_MAX {
+        Err(too_large(
             frame.len(),
             FRAME_BYTES_MAX,
             "upgrade swarmr on that node",
-        )),
-        false => Ok(frame),
+        ))
+    } else {
+        Ok(frame)
     }
 }
 
@@ -98,6 +104,7 @@ fn frame(message: &ToAgent) -> Result<Bytes, String> {
 }
 
 fn too_large(bytes: usize, limit: usize, fix: &str) -> String {
-    let (mib, limit) = (bytes >> 20, limit >> 20);
+    let mib = bytes >> 20;
+    let limit = limit >> 20;
     format!("its assignment of {mib} MiB exceeds the limit of {limit} MiB: {fix}")
 }

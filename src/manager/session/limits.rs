@@ -41,14 +41,13 @@ impl SessionLimits {
     pub(super) async fn decode(&self, node: NodeId, frame: Bytes) -> Option<ToManager> {
         let transfer = Duration::from_secs_f64(frame.len() as f64 / BYTES_PER_SECOND);
         self.rates.throttle(node, MESSAGE_COST.max(transfer)).await;
-        match frame.len() <= INLINE_BYTES_MAX {
-            true => codec::decode(&frame).ok(),
-            false => {
-                self.thread()
-                    .await
-                    .run(move || codec::decode(&frame).ok())
-                    .await?
-            }
+        if frame.len() <= INLINE_BYTES_MAX {
+            codec::decode(&frame).ok()
+        } else {
+            self.thread()
+                .await
+                .run(move || codec::decode(&frame).ok())
+                .await?
         }
     }
 

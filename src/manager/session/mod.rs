@@ -90,7 +90,8 @@ pub(crate) async fn serve(
     }
     let session = NEXT_SESSION.fetch_add(1, Ordering::Relaxed);
     let outbox = Outbox::default();
-    let (assigned, may_run) = (outbox.assignment.subscribe(), outbox.may_run.subscribe());
+    let assigned = outbox.assignment.subscribe();
+    let may_run = outbox.may_run.subscribe();
     let opened = Event::Opened {
         node,
         session,
@@ -112,9 +113,9 @@ pub(crate) async fn serve(
     let asked = watch::Sender::new(None);
     let (frames, queued) = mpsc::channel(1);
     let ended = tokio::select! {
-        () = assignments::stream((node, level), assigned, frames, &handle) => "closed by the leader",
+        () = assignments::stream(node, level, assigned, frames, &handle) => "closed by the leader",
         ended = receive_loop(receiver, &handle, node, session, &asked) => ended,
-        ended = send_loop(&mut sender, (queued, may_run), (asked.subscribe(), &store), beat) => ended,
+        ended = send_loop(&mut sender, queued, may_run, asked.subscribe(), &store, beat) => ended,
         () = handle.inbox.closed() => "leadership changed",
     };
     tracing::debug!(%node, session, ended, "agent session closed");
@@ -197,8 +198,10 @@ async fn receive_loop(
 
 async fn send_loop(
     sender: &mut FramedSender,
-    (mut assignment, mut may_run): (mpsc::Receiver<Bytes>, watch::Receiver<Option<u64>>),
-    (mut asked, store): (watch::Receiver<Option<Timestamp>>, &Store),
+    mut assignment: mpsc::Receiver<Bytes>,
+    mut may_run: watch::Receiver<Option<u64>>,
+    mut asked: watch::Receiver<Option<Timestamp>>,
+    store: &Store,
     every: Duration,
 ) -> &'static str {
     let Ok(heartbeat) = codec::encode(&ToAgent::Heartbeat).map(Bytes::from) else {

@@ -74,7 +74,8 @@ impl Forwarder {
 
 /// Splits proposals into batches for one leader each, without those whose caller was cancelled.
 fn batches(queued: Vec<Queued>) -> Vec<Vec<Queued>> {
-    let (mut batches, mut bytes) = (Vec::<Vec<Queued>>::new(), 0);
+    let mut batches = Vec::<Vec<Queued>>::new();
+    let mut bytes = 0;
     for next in queued.into_iter().filter(|it| !it.outcome.is_closed()) {
         bytes += next.request.len();
         match batches.last_mut() {

@@ -266,7 +266,7 @@ impl Store {
         let deadline = Instant::now() + self.timeouts().request;
         let failed =
             |why: String| Unavailable::NoQuorum(format!("leadership transfer failed: {why}"));
-        match self.leader_elsewhere(deadline).await? {
+        match self.remote_leader(deadline).await? {
             None => self.hand_over_from_here(to).await.map_err(failed),
             Some(leader) if leader.node == to => Ok(()),
             Some(leader) => {
@@ -285,7 +285,8 @@ impl Store {
     }
 
     pub(crate) async fn hand_over_from_here(&self, to: NodeId) -> Result<(), String> {
-        let (status, label) = (self.raft.status(), to.to_string());
+        let status = self.raft.status();
+        let label = to.to_string();
         let member = status.members.iter().find(|member| member.label == label);
         let member = member.ok_or_else(|| format!("node {to} is not a voting manager"))?;
         if status.is_leader() && member.id == status.id {
@@ -296,7 +297,7 @@ impl Store {
     }
 
     /// Waits for a leader. Returns `None` if it is this manager.
-    async fn leader_elsewhere(&self, deadline: Instant) -> Result<Option<Leader>, Unavailable> {
+    async fn remote_leader(&self, deadline: Instant) -> Result<Option<Leader>, Unavailable> {
         let deadline = deadline.min(Instant::now() + self.timeouts().leader);
         let mut status = self.raft.watch();
         let found = timeout_at(deadline, async {
@@ -330,8 +331,10 @@ impl Store {
     /// Builds the error message for a missing leader: which managers are missing, since when, and
     /// what to do. Clients match on "The swarm does not have a leader".
     pub(crate) fn no_leader(&self) -> String {
-        let (members, state) = (self.raft.status().members, self.state());
-        let (missing, now) = (self.missing(), self.now());
+        let members = self.raft.status().members;
+        let state = self.state();
+        let missing = self.missing();
+        let now = self.now();
         let absent = members.iter().filter_map(|member| {
             let id = member.label.parse().ok()?;
             let since = missing.since(id)?;
@@ -343,20 +346,22 @@ impl Store {
             Some(format!("{name} ({}) since {since}, {for_s} s", member.addr))
         });
         let absent: Vec<String> = absent.collect();
-        let (all, majority) = (members.len(), members.len() / 2 + 1);
+        let all = members.len();
+        let majority = members.len() / 2 + 1;
         let problem =
             "The swarm does not have a leader. It's possible that too few managers are online";
-        match absent.is_empty() {
-            true => format!(
+        if absent.is_empty() {
+            format!(
                 "{problem}: {majority} of {all} must be reachable, and none is known to be missing. An election \
                  may be in progress: retry in a moment"
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "{problem}: {majority} of {all} must be reachable. Missing: {}. Start them \
                  (systemctl start swarmr); if they are permanently lost, run swarmr recover here. \
                  swarmr --stale service ls shows this manager's last known state",
                 absent.join("; ")
-            ),
+            )
         }
     }
 }

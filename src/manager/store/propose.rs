@@ -59,7 +59,8 @@ impl Store {
         };
         // Managers of older releases do not deduplicate by origin.
         let is_named = proposal.origin.is_some() && self.state().level() >= Origin::LEVEL;
-        let (requested_at, mut lost) = (Instant::now(), None);
+        let requested_at = Instant::now();
+        let mut lost = None;
         loop {
             let timeout_after = if lost.is_some() {
                 self.timeouts().request
@@ -163,7 +164,7 @@ impl Store {
 
     /// Finds the leader and connects to it. Returns `None` if it is this manager.
     async fn reach_leader(&self, deadline: Instant) -> Result<Option<Leader>, String> {
-        let leader = self.leader_elsewhere(deadline).await;
+        let leader = self.remote_leader(deadline).await;
         let Some(leader) = leader.map_err(|error| error.to_string())? else {
             return Ok(None);
         };
@@ -342,7 +343,8 @@ mod tests {
 
     #[test]
     fn retry_is_not_rejected_for_the_effect_of_a_lost_attempt() {
-        let (kind, name) = (Kind::Network, "app".to_owned());
+        let kind = Kind::Network;
+        let name = "app".to_owned();
         let remove = Op::RemoveNetwork {
             id: NetworkId::from_bits(1),
         };

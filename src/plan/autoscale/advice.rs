@@ -81,7 +81,8 @@ impl Advice {
     pub fn why(&self, window: Nanos) -> String {
         let asks = |need: &&Need| need.replicas.is_some();
         let highest = self.needs.iter().filter(asks).max_by_key(|it| it.replicas);
-        let (to, Bounds { min, max }) = (self.replicas, self.bounds);
+        let to = self.replicas;
+        let Bounds { min, max } = self.bounds;
         match highest {
             _ if self.present > max => format!("max is {max}"),
             _ if self.is_idle && to == 0 => format!("no connections for {window}"),
@@ -97,9 +98,10 @@ impl Advice {
         let needs = self.needs.iter().map(|need| match need.replicas {
             Some(replicas) => {
                 let plural = if replicas == 1 { "" } else { "s" };
-                let note = match need.is_warming_up {
-                    true => "; new tasks are not fully counted yet",
-                    false => "",
+                let note = if need.is_warming_up {
+                    "; new tasks are not fully counted yet"
+                } else {
+                    ""
                 };
                 format!("{need}: needs {replicas} replica{plural}{note}")
             }

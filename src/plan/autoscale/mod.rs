@@ -118,6 +118,7 @@ pub fn wake(state: &State, service: ServiceId, now: Timestamp) -> Option<Service
 /// may wait for days. Nor does a Kubernetes workload's that has missed its deadline.
 fn is_rolling(service: &Service) -> bool {
     let rollout = service.rollout.as_ref();
-    let rollout = rollout.filter(|it| it.overdue.is_empty() || service.spec.workload().is_none());
+    let rollout = rollout
+        .filter(|it| it.overdue.is_empty() || service.spec.semantics().applies_failure_policy);
     rollout.is_some_and(|rollout| rollout.state.is_active() && rollout.hold.is_none())
 }

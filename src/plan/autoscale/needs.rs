@@ -147,7 +147,8 @@ fn metric_value(
 
 impl fmt::Display for Need {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (measure, unit) = (&self.measure, self.unit);
+        let measure = &self.measure;
+        let unit = self.unit;
         let target = short(self.target);
         match self.mean {
             Some(mean) => write!(f, "{measure} {}{unit} (target {target}{unit})", short(mean)),

@@ -309,7 +309,8 @@ impl Simulation {
     }
 
     fn note_new(&mut self, new: &NewTask) {
-        let (slot, image) = (new.slot, self.image(new.spec_version));
+        let slot = new.slot;
+        let image = self.image(new.spec_version);
         self.step(Step::Make {
             slot,
             image: image.clone(),

@@ -108,7 +108,8 @@ impl fmt::Display for FilterFailure {
             }
             Self::Memory { asked, free } => {
                 let unit = SizeUnit::fitting(*asked);
-                let (needed, free) = (unit.round_up(*asked), unit.round_down(*free));
+                let needed = unit.round_up(*asked);
+                let free = unit.round_down(*free);
                 write!(f, "needs {needed} of memory, {free} free")
             }
             Self::Short(shortage) => write!(f, "{shortage}"),
@@ -288,7 +289,8 @@ pub(crate) fn of(
 }
 
 fn amounts(needs: &Requirements<'_>, node: &Node, usage: &Usage, found: &mut Vec<FilterFailure>) {
-    let (asked, has) = (&needs.reserved, &node.description);
+    let asked = &needs.reserved;
+    let has = &node.description;
     let free = |has: i64, used: i64| has.saturating_sub(used).max(0);
     let cpus = free(has.nano_cpus, usage.nano_cpus);
     if asked.nano_cpus > cpus {

@@ -42,10 +42,8 @@ fn raise_quota(
     spec: &ServiceSpec,
 ) -> Option<Fix> {
     let quota = &state.namespace(namespace)?.spec.quota;
-    let (used, more) = (
-        capacity.namespace_usage(namespace),
-        NamespaceUsage::of_task(spec),
-    );
+    let used = capacity.namespace_usage(namespace);
+    let more = NamespaceUsage::of_task(spec);
     let setting = |resource: QuotaResource| {
         let needed = more.amount(resource).filter(|needed| *needed > 0)?;
         let total = used.amount(resource)?.saturating_add(needed);

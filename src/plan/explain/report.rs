@@ -117,12 +117,11 @@ fn evaluate_nodes(
     only: Option<NodeId>,
 ) -> (Vec<Verdict>, Vec<Suggestion>) {
     let spec: &ServiceSpec = reconciler.placing_spec_of(task);
-    let (needs, affinity) = (
-        Requirements::of(reconciler.state, spec),
-        Affinity::of(reconciler, capacity, spec),
-    );
+    let needs = Requirements::of(reconciler.state, spec);
+    let affinity = Affinity::of(reconciler, capacity, spec);
     let own: BTreeMap<NodeId, u64> = own_by_node(reconciler);
-    let (mut verdicts, mut remedies) = (Vec::new(), Vec::new());
+    let mut verdicts = Vec::new();
+    let mut remedies = Vec::new();
     let candidates = reconciler
         .state
         .nodes()

@@ -212,7 +212,9 @@ pub(crate) fn of(
         .collect::<Option<Vec<Fix>>>()?;
     fixes.sort();
     fixes.dedup();
-    let (mut spec, mut changed, mut usage) = (spec.clone(), node.clone(), usage.clone());
+    let mut spec = spec.clone();
+    let mut changed = node.clone();
+    let mut usage = usage.clone();
     for fix in &fixes {
         fix.apply(&mut spec, &mut changed, &mut usage);
     }

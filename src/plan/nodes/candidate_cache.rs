@@ -344,9 +344,11 @@ mod tests {
 
     #[test]
     fn a_change_that_keeps_the_version_of_a_node_is_seen() {
-        let (mut state, spec) = (State::default(), ServiceSpec::default());
+        let mut state = State::default();
+        let spec = ServiceSpec::default();
         let first = add_node(1, Role::Manager);
-        let (id, mut description) = (first.id, first.description.clone());
+        let id = first.id;
+        let mut description = first.description.clone();
         description.nano_cpus = 1;
         let describe = Op::RaiseLevel(Box::new(RaiseLevel {
             level: RaiseLevel::DESCRIPTIONS_ONLY,

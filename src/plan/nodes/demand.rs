@@ -72,7 +72,8 @@ impl<'a> Demands<'a> {
     }
 
     pub(crate) fn of(&mut self, version: u64) -> &Arc<Demand<'a>> {
-        let (state, service) = (self.state, self.service);
+        let state = self.state;
+        let service = self.service;
         self.by_version.entry(version).or_insert_with(|| {
             let spec = service.spec_at(version).unwrap_or(&service.spec);
             Arc::new(Demand::of(state, spec))

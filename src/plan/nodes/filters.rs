@@ -50,9 +50,10 @@ impl<'a> Requirements<'a> {
                 .collect(),
             platforms: placement.map_or(&[], |placement| &placement.platforms),
             max_replicas: placement.map_or(0, |placement| placement.max_replicas),
-            networks: match state.has_blocked_networks() {
-                true => state.all_networks_of(spec),
-                false => Vec::new(),
+            networks: if state.has_blocked_networks() {
+                state.all_networks_of(spec)
+            } else {
+                Vec::new()
             },
             combines_default_bridge: spec.combines_default_bridge(),
         }

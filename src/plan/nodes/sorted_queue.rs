@@ -31,9 +31,10 @@ impl<K: Ord> SortedQueue<K> {
     }
 
     pub(super) fn first(&self) -> Option<&K> {
-        match self.run_is_first() {
-            true => self.run.front().map(|(key, _)| key),
-            false => self.others.first(),
+        if self.run_is_first() {
+            self.run.front().map(|(key, _)| key)
+        } else {
+            self.others.first()
         }
     }
 
@@ -94,7 +95,8 @@ mod tests {
     #[test]
     fn behaves_like_a_sorted_set() {
         let mut random = Ids::new(1, 1);
-        let (mut queue, mut model) = (SortedQueue::default(), BTreeSet::new());
+        let mut queue = SortedQueue::default();
+        let mut model = BTreeSet::new();
         for step in 0..20_000 {
             let nearby = step - random.next_u64() % 40.min(step + 1);
             // Phases of growth alternate with phases that empty the set.

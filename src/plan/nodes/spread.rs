@@ -62,7 +62,8 @@ impl Scores {
         // Ranks are kept small because there are many and they are compared often. No node has two
         // billion tasks.
         let count = |tasks: u64| i32::try_from(tasks).unwrap_or(i32::MAX);
-        let (own, others) = (count(self.own), count(self.others));
+        let own = count(self.own);
+        let others = count(self.others);
         Rank {
             failures: u32::try_from(self.failures).unwrap_or(u32::MAX),
             penalty: i32::try_from(self.penalty).unwrap_or(i32::MAX),

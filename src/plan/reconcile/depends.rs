@@ -214,7 +214,8 @@ fn is_live(state: &State, task: &Task) -> bool {
 }
 
 fn holds(state: &State, task: &Task, condition: Condition) -> bool {
-    let (is_live, state) = (is_live(state, task), task.status.state);
+    let is_live = is_live(state, task);
+    let state = task.status.state;
     match condition {
         Condition::Started => is_live && has_begun(task),
         Condition::Healthy => is_live && state == TaskState::Running && task.is_ready(),

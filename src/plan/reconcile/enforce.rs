@@ -50,8 +50,7 @@ pub(crate) fn reject_misplaced(
             continue;
         }
         let settled = node.spec.availability == Availability::Active && !node.is_down();
-        // In Kubernetes, node selectors and affinities do not apply to pods that have been placed.
-        let is_exempt = reconciler.workload().is_some()
+        let is_exempt = !reconciler.semantics().enforces_constraints_after_placement
             && node.unmet_constraint(reconciler.spec_of(&task)).is_some();
         let needs = needs.filter(|_| !is_exempt);
         if settled

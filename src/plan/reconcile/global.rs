@@ -13,7 +13,9 @@ use crate::nodes::filters::Requirements;
 /// remaining slots.
 pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     let needs = Requirements::of(reconciler.state, &reconciler.service.spec);
-    let (state, service, now) = (reconciler.state, reconciler.service, reconciler.now);
+    let state = reconciler.state;
+    let service = reconciler.service;
+    let now = reconciler.now;
     let suits = |node: &Node| needs.suits(node) && volumes::allow_global(state, service, node.id);
     let qualifies = |node: &Node| {
         let stays = !node.is_draining(now) || has_movable_tasks(state, node);

@@ -184,7 +184,8 @@ pub(crate) fn displace(reconciler: &mut ServiceReconciler<'_>, task: &Task) {
 /// the service is then reconciled again.
 pub(crate) fn settle_displaced(reconciler: &mut ServiceReconciler<'_>) -> bool {
     let displaced = reconciler.tasks().filter(|task| task.may_be_reinstated());
-    let (mut reinstates, mut live_slots) = (false, None);
+    let mut reinstates = false;
+    let mut live_slots = None;
     for task in displaced.cloned().collect::<Vec<_>>() {
         let node = task.node.and_then(|node| reconciler.state.node(node));
         let node = node.filter(|node| {

@@ -41,11 +41,10 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     }
     stop_downwards(reconciler, &surplus, DesiredState::Remove);
 
-    let (new, old) = (
-        reconciler.new_slot_version(),
-        reconciler.commonest_outdated_version(),
-    );
-    let (mut slots, mut filled) = (Vec::new(), 0);
+    let new = reconciler.new_slot_version();
+    let old = reconciler.commonest_outdated_version();
+    let mut slots = Vec::new();
+    let mut filled = 0;
     for slot in (1..=reconciler.service.spec.replicas().unwrap_or(0)).map(Slot::Replica) {
         if restart::is_vacant(reconciler, slot) {
             if filled == SLOTS_AT_ONCE {

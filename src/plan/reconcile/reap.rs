@@ -44,7 +44,7 @@ pub(crate) fn prune(reconciler: &mut ServiceReconciler<'_>) {
         .cluster()
         .and_then(|cluster| cluster.spec.task_history_limit());
     let keeps_all = reconciler.is_workload_of(WorkloadKind::Pod)
-        || (reconciler.workload().is_some() && reconciler.job.is_some());
+        || (reconciler.semantics().keeps_all_job_tasks && reconciler.job.is_some());
     for slot in reconciler.all_unsettled() {
         let removed: Vec<TaskId> = reconciler
             .in_slot(slot)
@@ -63,7 +63,7 @@ pub(crate) fn prune(reconciler: &mut ServiceReconciler<'_>) {
 /// Returns whether a Kubernetes Job still needs a deleted task to count its completions and failures.
 fn is_counted(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     let is_live = |run| reconciler.job.as_ref().is_some_and(|job| job.is_live(run));
-    reconciler.workload().is_some()
+    reconciler.semantics().limits_attempts_per_run
         && task.ended_by_itself()
         && task.slot.run().is_some_and(is_live)
 }

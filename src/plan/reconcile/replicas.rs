@@ -46,10 +46,9 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
 /// Creates tasks in `missing` free slots and returns those slots. Vacant slots that have a bound
 /// volume or whose task was preempted are filled first, then the lowest free numbers.
 fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
-    // The successor of a deleted pod keeps its slot, and so its spec while a rollout is stuck.
-    let is_workload = reconciler.workload().is_some();
+    let keeps_slots = reconciler.semantics().successor_keeps_slot;
     let mut bound =
-        if is_workload || volumes::are_mounted(reconciler) || reconciler.state.has_priorities() {
+        if keeps_slots || volumes::are_mounted(reconciler) || reconciler.state.has_priorities() {
             reconciler.slots()
         } else {
             Vec::new()
@@ -58,7 +57,7 @@ fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> V
         let mut kept = reconciler
             .in_slot(*slot)
             .filter(|task| task.desired != DesiredState::Remove);
-        is_workload
+        keeps_slots
             || kept.any(|task| volumes::is_bound(reconciler, task))
             || restart::preempted(reconciler, *slot).is_some()
     });
@@ -79,7 +78,7 @@ fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> V
             || reconciler
                 .in_slot(*slot)
                 .any(|task| volumes::holding(reconciler, task).is_some());
-        if given_up && !must_wait && !is_workload {
+        if given_up && !must_wait && !keeps_slots {
             reconciler.create(*slot, version, Gate::default());
         } else {
             restart::fill(reconciler, *slot, version);

@@ -285,9 +285,10 @@ fn back_off(
     }
     // Managers of older releases would drop the `rejections` count, so below level 3 the streak is
     // used instead.
-    let (in_a_row, counted) = match reconciler.state.level() >= ClusterVersion::THIRD {
-        true => (rejections, rejections + 1),
-        false => (streak, 0),
+    let (in_a_row, counted) = if reconciler.state.level() >= ClusterVersion::THIRD {
+        (rejections, rejections + 1)
+    } else {
+        (streak, 0)
     };
     let requested = retry_after::find(&task.status.err).unwrap_or_default();
     let delay = backoff.delay_after_rejection(in_a_row).max(requested);

@@ -24,10 +24,8 @@ impl SpecChange {
         if old.task_template == wanted.task_template {
             return Self::Same;
         }
-        let (mut moved, wanted) = (
-            old.task_template.without_pins(),
-            wanted.task_template.without_pins(),
-        );
+        let mut moved = old.task_template.without_pins();
+        let wanted = wanted.task_template.without_pins();
         moved.placement.clone_from(&wanted.placement);
         if moved == wanted {
             Self::Moved

@@ -22,9 +22,10 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) {
             .collect();
         for (task, has_ended) in wanted {
             // Suspending a Kubernetes Job deletes its unfinished pods.
-            let desired = match reconciler.workload().is_some() && !has_ended {
-                true => DesiredState::Remove,
-                false => DesiredState::Shutdown,
+            let desired = if reconciler.semantics().suspends_jobs && !has_ended {
+                DesiredState::Remove
+            } else {
+                DesiredState::Shutdown
             };
             reconciler.set_desired(task, desired);
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use swarmr_spec::Timestamp;
 use swarmr_spec::kubernetes::{Workload, WorkloadKind};
+use swarmr_spec::semantics::Semantics;
 use swarmr_state::Task;
 use swarmr_state::objects::task::{DesiredState, Gate, Slot, Waiting};
 
@@ -14,6 +15,10 @@ use super::restart;
 impl<'a> ServiceReconciler<'a> {
     pub(crate) fn workload(&self) -> Option<&'a Workload> {
         self.service.spec.workload()
+    }
+
+    pub(crate) fn semantics(&self) -> &'static Semantics {
+        self.service.spec.semantics()
     }
 
     pub(crate) fn is_workload_of(&self, kind: WorkloadKind) -> bool {
@@ -30,7 +35,7 @@ impl<'a> ServiceReconciler<'a> {
 /// Keeps tasks from being placed while a claim is missing, or while the pod of the same name of a
 /// removed StatefulSet may still write to their volumes.
 pub(crate) fn hold_unplaced(reconciler: &mut ServiceReconciler<'_>) {
-    if reconciler.workload().is_none() {
+    if !reconciler.service.spec.is_workload() {
         return;
     }
     let state = reconciler.state;
@@ -53,7 +58,7 @@ pub(crate) fn hold_unplaced(reconciler: &mut ServiceReconciler<'_>) {
 /// Records which tasks are ready but not available yet. The end of that wait is then a change of the
 /// task, which watches of its workload can see.
 pub(crate) fn hold_maturing(reconciler: &mut ServiceReconciler<'_>) {
-    if reconciler.workload().is_none() {
+    if !reconciler.service.spec.is_workload() {
         return;
     }
     let maturing = reconciler

@@ -120,7 +120,8 @@ impl Traffic {
             return None;
         }
         let rank = total * quantile.clamp(0.0, 1.0);
-        let (mut below, mut lower) = (0.0, 0.0);
+        let mut below = 0.0;
+        let mut lower = 0.0;
         for (&rate, upper) in self.latency.iter().zip(LATENCY_BOUNDS_MS.map(f64::from)) {
             if rate > 0.0 && below + rate >= rank {
                 return Some(lower + (upper - lower) * ((rank - below) / rate));

@@ -79,7 +79,8 @@ impl Client {
 
     /// Kills all processes, including those of earlier daemons, and waits for that.
     pub async fn stop(&self) {
-        let (version, mut status) = (self.set(Desired::Stopped), self.status());
+        let version = self.set(Desired::Stopped);
+        let mut status = self.status();
         let stopped = status.wait_for(|status| status.configured >= version);
         if timeout(STOP_DEADLINE, stopped).await.is_err() {
             tracing::warn!("timed out waiting for the proxy process to stop");

@@ -173,7 +173,8 @@ impl Server {
         sockets: Vec<TcpListener>,
     ) -> io::Result<Response> {
         let mut listeners = self.listeners.lock().await;
-        let (proxy, https_port) = (self.proxy.clone(), config.https_port);
+        let proxy = self.proxy.clone();
+        let https_port = config.https_port;
         // Loading many keys takes long enough to delay the heartbeat.
         let apply = move || proxy.configure(Arc::unwrap_or_clone(config));
         let mut problems = tokio::task::spawn_blocking(apply).await?;
@@ -206,7 +207,8 @@ impl Server {
             return Ok(known.swap_remove(position));
         }
         let accepting = tokio::net::TcpListener::from_std(socket.try_clone()?)?;
-        let (proxy, stop) = (self.proxy.clone(), CancellationToken::new());
+        let proxy = self.proxy.clone();
+        let stop = CancellationToken::new();
         let guard = stop.clone().drop_guard();
         self.serving
             .spawn(async move { proxy.serve(accepting, tls, stop).await });

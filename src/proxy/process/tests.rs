@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::{Client, Launch, Status, folder, prepare, serve};
 use crate::{Backend, Config, Route, Target};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_LIMIT: Duration = Duration::from_secs(60);
 const ENTRY: &str = "process::tests::proxy_process";
 
 /// The entry point of the processes that the other tests start. It does nothing in an ordinary run.
@@ -129,7 +129,7 @@ async fn backend() -> TcpListener {
 
 async fn status_when(client: &Client, is_reached: impl FnMut(&Status) -> bool) -> Status {
     let mut status = client.status();
-    let reached = timeout(PATIENCE, status.wait_for(is_reached)).await;
+    let reached = timeout(WAIT_LIMIT, status.wait_for(is_reached)).await;
     reached.unwrap().unwrap().clone()
 }
 
@@ -144,7 +144,7 @@ async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(PATIENCE, polling).await.unwrap();
+    timeout(WAIT_LIMIT, polling).await.unwrap();
 }
 
 async fn is_closed(address: SocketAddr) -> bool {
@@ -154,7 +154,10 @@ async fn is_closed(address: SocketAddr) -> bool {
 async fn read_head(stream: &mut TcpStream) -> String {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
-        let byte = timeout(PATIENCE, stream.read_u8()).await.unwrap().unwrap();
+        let byte = timeout(WAIT_LIMIT, stream.read_u8())
+            .await
+            .unwrap()
+            .unwrap();
         head.push(byte.into());
     }
     head
@@ -173,7 +176,10 @@ async fn request(address: SocketAddr) -> TcpStream {
 
 /// Waits until a request has arrived at `backend`.
 async fn arrival(backend: &TcpListener) -> TcpStream {
-    let (mut stream, _) = timeout(PATIENCE, backend.accept()).await.unwrap().unwrap();
+    let (mut stream, _) = timeout(WAIT_LIMIT, backend.accept())
+        .await
+        .unwrap()
+        .unwrap();
     read_head(&mut stream).await;
     stream
 }
@@ -194,7 +200,8 @@ async fn round_trip(address: SocketAddr, backend: &TcpListener) -> TcpStream {
 
 #[tokio::test]
 async fn ports_are_held_only_while_there_are_routes() {
-    let (host, backend) = (Host::new(), backend().await);
+    let host = Host::new();
+    let backend = backend().await;
     let client = host.daemon("1", &backend).await;
     let mut last = request(host.http).await;
     let upstream = arrival(&backend).await;
@@ -208,7 +215,8 @@ async fn ports_are_held_only_while_there_are_routes() {
 
 #[tokio::test]
 async fn the_process_has_no_privileges() {
-    let (host, backend) = (Host::new(), backend().await);
+    let host = Host::new();
+    let backend = backend().await;
     let _client = host.daemon("1", &backend).await;
     let mode = fs::metadata(&host.folder).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o700);
@@ -234,7 +242,8 @@ async fn the_process_has_no_privileges() {
 
 #[tokio::test]
 async fn a_restarted_daemon_adopts_the_process() {
-    let (host, backend) = (Host::new(), backend().await);
+    let host = Host::new();
+    let backend = backend().await;
     drop(host.daemon("1", &backend).await);
     let pid = host.pid();
     let client = Client::new(host.launch("1"));
@@ -254,7 +263,9 @@ async fn a_restarted_daemon_adopts_the_process() {
 
 #[tokio::test]
 async fn an_upgrade_hands_the_sockets_over_and_the_old_process_finishes_its_requests() {
-    let (host, first, second) = (Host::new(), backend().await, backend().await);
+    let host = Host::new();
+    let first = backend().await;
+    let second = backend().await;
     let client = host.daemon("1", &first).await;
     let old = host.pid();
     let mut slow = request(host.http).await;
@@ -275,7 +286,8 @@ async fn an_upgrade_hands_the_sockets_over_and_the_old_process_finishes_its_requ
 
 #[tokio::test]
 async fn a_replaced_process_still_gets_new_backends() {
-    let (host, backend) = (Host::new(), backend().await);
+    let host = Host::new();
+    let backend = backend().await;
     let client = Client::new(host.launch("1"));
     apply(&client, host.config(&[])).await;
     let mut held = request(host.http).await;
@@ -291,7 +303,9 @@ async fn a_replaced_process_still_gets_new_backends() {
 
 #[tokio::test]
 async fn the_old_process_keeps_serving_if_the_new_one_cannot_start() {
-    let (host, first, second) = (Host::new(), backend().await, backend().await);
+    let host = Host::new();
+    let first = backend().await;
+    let second = backend().await;
     drop(host.daemon("1", &first).await);
     let client = Client::new(Launch {
         program: host.folder.join("missing"),
@@ -304,7 +318,8 @@ async fn the_old_process_keeps_serving_if_the_new_one_cannot_start() {
 
 #[tokio::test]
 async fn a_dead_or_hung_process_is_replaced_and_connections_wait_for_that() {
-    let (host, backend) = (Host::new(), backend().await);
+    let host = Host::new();
+    let backend = backend().await;
     let _client = host.daemon("1", &backend).await;
     for signal in [Signal::SIGKILL, Signal::SIGSTOP] {
         let pid = host.pid();
@@ -321,7 +336,8 @@ async fn a_dead_or_hung_process_is_replaced_and_connections_wait_for_that() {
 
 #[tokio::test]
 async fn a_taken_port_is_reported_and_bound_when_it_is_free() {
-    let (host, backend) = (Host::new(), backend().await);
+    let host = Host::new();
+    let backend = backend().await;
     let other = TcpListener::bind(host.http).await.unwrap();
     let client = Client::new(host.launch("1"));
     let problems = apply(&client, host.config(&[&backend])).await.problems;
@@ -334,7 +350,8 @@ async fn a_taken_port_is_reported_and_bound_when_it_is_free() {
 
 #[tokio::test]
 async fn http_can_move_to_the_port_that_https_had() {
-    let (host, backend) = (Host::new(), backend().await);
+    let host = Host::new();
+    let backend = backend().await;
     let client = host.daemon("1", &backend).await;
     let moved = Config {
         http_port: host.https.port(),
@@ -348,7 +365,8 @@ async fn http_can_move_to_the_port_that_https_had() {
 
 #[tokio::test]
 async fn stopping_ends_the_process_of_an_earlier_daemon() {
-    let (host, backend) = (Host::new(), backend().await);
+    let host = Host::new();
+    let backend = backend().await;
     drop(host.daemon("1", &backend).await);
     Client::new(host.launch("1")).stop().await;
     assert_eq!(host.pids(), [0; 0]);
@@ -357,7 +375,8 @@ async fn stopping_ends_the_process_of_an_earlier_daemon() {
 
 #[tokio::test]
 async fn a_process_whose_folder_is_deleted_releases_its_ports() {
-    let (host, backend) = (Host::new(), backend().await);
+    let host = Host::new();
+    let backend = backend().await;
     drop(host.daemon("1", &backend).await);
     fs::remove_dir_all(&host.folder).unwrap();
     eventually(async || is_closed(host.http).await).await;

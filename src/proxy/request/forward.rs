@@ -167,7 +167,9 @@ fn overdue(
     timer: &mut Timer,
     cx: &mut Context<'_>,
 ) -> Option<Refusal> {
-    let (mut since, mut limit, mut refusal) = (sent, route.timeout, Refusal::RESPONSE_TIMEOUT);
+    let mut since = sent;
+    let mut limit = route.timeout;
+    let mut refusal = Refusal::RESPONSE_TIMEOUT;
     if let Some(upload) = progress.map(Progress::get) {
         since = since.max(upload.at);
         if !upload.is_complete {

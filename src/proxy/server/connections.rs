@@ -97,7 +97,8 @@ impl<'a> Connections<'a> {
     /// `newcomer` is the share of the new connection's source, including that connection.
     fn make_room(&mut self, newcomer: usize) -> bool {
         let candidates = self.open.iter().filter_map(|(&id, open)| {
-            let (share, idle_for) = (share(open.source.as_ref()), open.client.idle_ticks());
+            let share = share(open.source.as_ref());
+            let idle_for = open.client.idle_ticks();
             let is_fair = share > newcomer || (share == newcomer && idle_for.is_some());
             is_fair.then_some(((share, idle_for), id))
         });

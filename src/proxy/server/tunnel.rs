@@ -26,7 +26,8 @@ pub(crate) struct Tunnel {
 
 impl Tunnel {
     pub(super) async fn run(self, client: &mut impl Socket) {
-        let (mut backend, received) = (self.backend, self.received);
+        let mut backend = self.backend;
+        let received = self.received;
         let mut copy = pin!(async move {
             client.write_all(&received).await?;
             client.flush().await?;

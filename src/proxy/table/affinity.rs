@@ -40,7 +40,8 @@ impl Affinity {
 
     /// The value of `Set-Cookie`.
     pub(crate) fn to_cookie(self, name: &str, https: bool) -> Option<HeaderValue> {
-        let (target, backend) = (self.target, self.backend?);
+        let target = self.target;
+        let backend = self.backend?;
         let secure = if https { "; Secure" } else { "" };
         format!("{name}={target:016x}{backend:016x}; Path=/; HttpOnly; SameSite=Lax{secure}")
             .try_into()

@@ -84,9 +84,10 @@ impl Builder<'_> {
             let problem = format!("The route {}{} {problem}.", route.host, route.path);
             self.problems.push(problem);
         };
-        let (prefix, path) = match route.exact {
-            true => (Prefix::parse_exact(&route.path), format!("{}$", route.path)),
-            false => (Prefix::parse(&route.path), route.path.clone()),
+        let (prefix, path) = if route.exact {
+            (Prefix::parse_exact(&route.path), format!("{}$", route.path))
+        } else {
+            (Prefix::parse(&route.path), route.path.clone())
         };
         let Some(prefix) = prefix else {
             return report("has a malformed path, and is not served");

@@ -22,11 +22,9 @@ async fn each_request_is_balanced_by_weight() {
         "blue",
         &[echo("a").await, echo("b").await, echo("off").await],
     );
-    (
-        blue.weight,
-        blue.backends[0].weight,
-        blue.backends[2].weight,
-    ) = (80, 3, 0);
+    blue.weight = 80;
+    blue.backends[0].weight = 3;
+    blue.backends[2].weight = 0;
     let mut green = target("green", &[echo("c").await]);
     green.weight = 20;
     let mut off = target("off", &[echo("off").await]);
@@ -50,7 +48,8 @@ async fn a_cookie_keeps_the_task_on_any_node_and_then_the_service() {
         ..route("a.test", &[])
     };
     let first = Running::new(vec![route.clone()]).await.raw(GET).await;
-    let (backend, set_cookie) = (first.header("backend"), first.header("set-cookie"));
+    let backend = first.header("backend");
+    let set_cookie = first.header("set-cookie");
     let (cookie, attributes) = set_cookie.split_once("; ").unwrap();
     assert_eq!(attributes, "Path=/; HttpOnly; SameSite=Lax");
     assert!(!cookie.contains("task"));
@@ -103,7 +102,8 @@ async fn a_sent_request_is_retried_only_if_it_is_idempotent_and_has_no_body() {
         (&post("Content-Length: 0", ""), 502),
         (&put, 502),
     ] {
-        let ((one, first), (two, second)) = (listen().await, listen().await);
+        let (one, first) = listen().await;
+        let (two, second) = listen().await;
         let running = Running::new(vec![route("a.test", &[first, second])]).await;
         let mut client = running.begin(request).await;
         let other = tokio::select! {

@@ -30,7 +30,8 @@ impl Load {
             clients: JoinSet::new(),
         };
         for index in 0..4 {
-            let (answered, stop) = (Arc::clone(&load.answered), load.stop.clone());
+            let answered = Arc::clone(&load.answered);
+            let stop = load.stop.clone();
             let go_on = move || {
                 answered[index].fetch_add(1, Relaxed);
                 !stop.is_cancelled()
@@ -133,7 +134,8 @@ async fn handing_the_listener_to_another_proxy_loses_no_request() {
     let (listener, address) = listen().await;
     let listener = listener.into_std().unwrap();
     let start = || {
-        let (proxy, stop) = (Proxy::new(), CancellationToken::new());
+        let proxy = Proxy::new();
+        let stop = CancellationToken::new();
         proxy.configure(config.clone());
         let listener = TcpListener::from_std(listener.try_clone().unwrap()).unwrap();
         let guard = stop.clone().drop_guard();
@@ -159,7 +161,8 @@ async fn a_stopping_proxy_announces_the_close_or_waits_before_it() {
         ..limits()
     };
     let running = Running::with(limits, config(Vec::new())).await;
-    let (mut used, mut unused) = (running.begin(GET).await, running.begin(GET).await);
+    let mut used = running.begin(GET).await;
+    let mut unused = running.begin(GET).await;
     assert_eq!(used.message().await.header("connection"), "");
     unused.message().await;
     running.stop.cancel();

@@ -105,7 +105,8 @@ async fn the_timeout_blames_the_side_that_is_silent() {
     let mut route = route("a.test", &[address]);
     route.timeout = Some(SHORT);
     let mut h2c = route.clone();
-    (h2c.host, h2c.targets[0].h2c) = ("b.test".to_owned(), true);
+    h2c.host = "b.test".to_owned();
+    h2c.targets[0].h2c = true;
     let running = Running::new(vec![route, h2c]).await;
     for host in ["a.test", "b.test"] {
         assert_eq!(running.get(host, "/", "").await.status, 504);
@@ -169,7 +170,8 @@ async fn slow_handshakes_and_headers_are_cut_off() {
         ..limits()
     };
     let running = Running::with(slow_head, config(Vec::new())).await;
-    let (mut kept, mut trickling) = (running.begin(GET).await, running.begin(GET).await);
+    let mut kept = running.begin(GET).await;
+    let mut trickling = running.begin(GET).await;
     kept.message().await;
     trickling.message().await;
     assert_eq!(Wire::connect(running.http).await.rest().await, "");
@@ -214,7 +216,8 @@ async fn a_client_that_stops_reading_is_cut_off() {
     };
     let (listener, address) = listen().await;
     let running = Running::with(limits, config(vec![route("a.test", &[address])])).await;
-    let (_plain, mut multiplexed) = (running.begin(GET).await, running.http2().await);
+    let _plain = running.begin(GET).await;
+    let mut multiplexed = running.http2().await;
     let request = Request::get("http://a.test/").body(Default::default());
     let _unread = multiplexed.send_request(request.unwrap());
     for _ in 0..2 {

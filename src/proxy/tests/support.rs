@@ -100,10 +100,13 @@ impl Running {
     }
 
     pub(super) async fn with(limits: Limits, config: Config) -> Self {
-        let ((plain, http), (tls, https)) = (listen().await, listen().await);
-        let (proxy, stop) = (Proxy::with_limits(limits), CancellationToken::new());
+        let (plain, http) = listen().await;
+        let (tls, https) = listen().await;
+        let proxy = Proxy::with_limits(limits);
+        let stop = CancellationToken::new();
         assert_eq!(proxy.configure(config), [""; 0]);
-        let (served, token) = (proxy.clone(), stop.clone());
+        let served = proxy.clone();
+        let token = stop.clone();
         let serving = tokio::spawn(async move {
             let plain = served.serve(plain, false, token.clone());
             tokio::join!(plain, served.serve(tls, true, token));
@@ -330,7 +333,8 @@ static AUTHORITIES: LazyLock<(Authority, Authority)> = LazyLock::new(|| {
 
 /// The intermediate's certificate, the key, and the host's certificate.
 pub(super) fn pem_blocks(host: &str) -> [String; 3] {
-    let (key, issuer) = (KeyPair::generate().unwrap(), &AUTHORITIES.1);
+    let key = KeyPair::generate().unwrap();
+    let issuer = &AUTHORITIES.1;
     let params = CertificateParams::new([host.to_owned()]).unwrap();
     let leaf = params.signed_by(&key, issuer).unwrap();
     [issuer.pem(), key.serialize_pem(), leaf.pem()]

@@ -58,7 +58,7 @@ fn devices_are_handed_on() {
 #[test]
 fn service_extensions_map_to_engine_fields() {
     let mut want = want(json!({"Image": "web:1", "Privileges": {"NoNewPrivileges": true}}));
-    let said = json!({
+    let message = json!({
         "Privileged": true, "ShmSize": 1 << 20, "IpcMode": "host", "PidMode": "host", "UsernsMode": "host",
         "UTSMode": "host", "CgroupnsMode": "host", "CgroupParent": "/a", "Runtime": "runc",
         "StorageOpt": {"size": "1G"}, "Annotations": {"a": "b"}, "DeviceCgroupRules": ["c 1:3 r"],
@@ -68,7 +68,7 @@ fn service_extensions_map_to_engine_fields() {
         "BlkioDeviceReadBps": [{"Path": "/dev/a", "Rate": 1}], "BlkioDeviceWriteBps": [{"Path": "/dev/a", "Rate": 2}],
         "BlkioDeviceReadIOps": [{"Path": "/dev/a", "Rate": 3}], "BlkioDeviceWriteIOps": [{"Path": "/dev/a", "Rate": 4}],
     });
-    want.host_config = serde_json::from_value(said.clone()).unwrap();
+    want.host_config = serde_json::from_value(message.clone()).unwrap();
     assert!(want.host_config.other.is_empty());
     want.host_config.security_opt = vec!["label=disable".to_owned()];
     want.limits.memory_bytes = 100;
@@ -78,7 +78,7 @@ fn service_extensions_map_to_engine_fields() {
     };
     let (body, _) = rendered(&want, 53);
     let host = &body["HostConfig"];
-    for (name, value) in said.as_object().unwrap() {
+    for (name, value) in message.as_object().unwrap() {
         assert_eq!(&host[name], value, "{name}");
     }
     assert_eq!(

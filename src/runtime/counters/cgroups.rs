@@ -19,7 +19,8 @@ impl<'a> Groups<'a> {
     /// `0::/system.slice/docker-ID.scope`. Returns `None` if the process does not belong to the
     /// container.
     pub(crate) fn find(text: &'a str, container: &str) -> Option<Self> {
-        let (mut unified, mut separate) = (None, BTreeMap::new());
+        let mut unified = None;
+        let mut separate = BTreeMap::new();
         for line in text.lines() {
             let mut parts = line.splitn(3, ':').skip(1);
             let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else {
@@ -34,9 +35,10 @@ impl<'a> Groups<'a> {
             }
         }
         // If both cgroup versions are mounted, prefer v1, because v2 then has no counters.
-        match separate.contains_key("cpuacct") {
-            true => Some(Self::Separate(separate)),
-            false => unified.map(Self::Unified),
+        if separate.contains_key("cpuacct") {
+            Some(Self::Separate(separate))
+        } else {
+            unified.map(Self::Unified)
         }
     }
 }
@@ -72,7 +74,8 @@ mod tests {
 
     #[test]
     fn a_process_that_is_no_longer_the_containers_is_none_of_its() {
-        let (one, other) = ("a1".repeat(32), "b2".repeat(32));
+        let one = "a1".repeat(32);
+        let other = "b2".repeat(32);
         let groups = format!("0::/docker/{other}\n");
         assert_eq!(Groups::find(&groups, &one), None);
         for id in ["", "b2"] {

@@ -58,8 +58,8 @@ impl Counters {
 }
 
 /// Rounds to three decimal places. More digits would only enlarge responses.
-pub fn rounded(figure: f64) -> f64 {
-    (figure * 1e3).round() / 1e3
+pub fn rounded(value: f64) -> f64 {
+    (value * 1e3).round() / 1e3
 }
 
 #[cfg(test)]

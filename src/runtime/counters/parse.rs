@@ -16,7 +16,8 @@ pub(crate) fn named(text: &str, name: &str) -> Option<u64> {
 /// Returns the bytes read from and written to all disks. Accepts `8:0 rbytes=5 wbytes=7 …` (cgroup
 /// v2) and `8:0 Read 5`, `8:0 Write 7` (v1). An empty file means no I/O.
 pub(crate) fn disks(text: &str) -> (u64, u64) {
-    let (mut read, mut written) = (0_u64, 0_u64);
+    let mut read = 0_u64;
+    let mut written = 0_u64;
     for line in text.lines() {
         let words: Vec<&str> = line.split_whitespace().collect();
         let pairs = words.iter().filter_map(|word| word.split_once('='));
@@ -38,18 +39,19 @@ pub(crate) fn disks(text: &str) -> (u64, u64) {
 
 /// Parses `/proc/net/dev` into the bytes received and sent on all interfaces except loopback.
 pub(crate) fn interfaces(text: &str) -> (u64, u64) {
-    let (mut received, mut sent) = (0_u64, 0_u64);
+    let mut received = 0_u64;
+    let mut sent = 0_u64;
     for line in text.lines() {
-        let Some((name, figures)) = line.split_once(':') else {
+        let Some((name, metrics)) = line.split_once(':') else {
             continue;
         };
         if name.trim() == "lo" {
             continue;
         }
-        let figures: Vec<&str> = figures.split_whitespace().collect();
-        let figure = |place: usize| figures.get(place)?.parse::<u64>().ok();
-        received = received.saturating_add(figure(0).unwrap_or(0));
-        sent = sent.saturating_add(figure(8).unwrap_or(0));
+        let metrics: Vec<&str> = metrics.split_whitespace().collect();
+        let value = |place: usize| metrics.get(place)?.parse::<u64>().ok();
+        received = received.saturating_add(value(0).unwrap_or(0));
+        sent = sent.saturating_add(value(8).unwrap_or(0));
     }
     (received, sent)
 }
@@ -58,11 +60,12 @@ pub(crate) fn interfaces(text: &str) -> (u64, u64) {
 /// `Tcp: NUMBER…` of `/proc/net/snmp`.
 pub(crate) fn connections(text: &str) -> Option<(u64, u64)> {
     let mut lines = text.lines().filter_map(|line| line.strip_prefix("Tcp:"));
-    let (names, numbers) = (lines.next()?, lines.next()?);
-    let mut figures = names.split_whitespace().zip(numbers.split_whitespace());
-    let mut figure = |wanted| figures.find(|(name, _)| *name == wanted)?.1.parse().ok();
+    let names = lines.next()?;
+    let numbers = lines.next()?;
+    let mut metrics = names.split_whitespace().zip(numbers.split_whitespace());
+    let mut value = |wanted| metrics.find(|(name, _)| *name == wanted)?.1.parse().ok();
     // The lookups share one iterator, so they must follow the order of the file.
-    Some((figure("PassiveOpens")?, figure("CurrEstab")?))
+    Some((value("PassiveOpens")?, value("CurrEstab")?))
 }
 
 /// Parses `/proc/stat` into the total busy CPU time, in hundredths of a second, and the number of

@@ -261,7 +261,8 @@ impl Runtime for FakeRuntime {
 
     async fn counters(&self, containers: &[ContainerStatus]) -> Vec<Option<Counters>> {
         let pretended: Vec<Option<Counters>> = {
-            let (state, since) = (lock(&self.inner.state), self.inner.since.elapsed());
+            let state = lock(&self.inner.state);
+            let since = self.inner.since.elapsed();
             let counted = containers.iter().map(|container| {
                 let found = state.find(&container.id.to_string())?;
                 let pretends = found.is_running() && found.process().is_none();
@@ -303,12 +304,13 @@ impl Runtime for FakeRuntime {
     ) -> Result<(), String> {
         let state = lock(&self.inner.state);
         let found = state.find(&container.id.to_string());
-        match found.is_some_and(FakeContainer::responds) {
-            true => Ok(()),
-            false => Err(format!(
+        if found.is_some_and(FakeContainer::responds) {
+            Ok(())
+        } else {
+            Err(format!(
                 "cannot connect to port {}: connection refused",
                 probe.port
-            )),
+            ))
         }
     }
 

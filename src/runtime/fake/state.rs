@@ -364,10 +364,11 @@ fn joined_container(want: &DesiredContainer) -> Result<Option<String>, RuntimeEr
         || !want.spec.hosts.is_empty()
         || !want.name_servers.is_empty()
         || !want.host_ports.is_empty();
-    match has_own_settings {
-        true => Err(RuntimeError::Refused(
+    if has_own_settings {
+        Err(RuntimeError::Refused(
             "conflicting options: network settings and the container network mode".to_owned(),
-        )),
-        false => Ok(Some(owner.clone())),
+        ))
+    } else {
+        Ok(Some(owner.clone()))
     }
 }

@@ -190,7 +190,8 @@ impl FromStr for Constraint {
         }
         let got = || text.to_owned();
         let at = |operator: &str| text.find(operator).unwrap_or(text.len());
-        let (equal, different) = (at("=="), at("!="));
+        let equal = at("==");
+        let different = at("!=");
         let (place, operator) = if equal <= different {
             (equal, Operator::Equal)
         } else {
@@ -200,7 +201,8 @@ impl FromStr for Constraint {
         let Some(value) = text.get(place + 2..) else {
             return Err(ParseConstraintError::NoOperator { got: got() });
         };
-        let (key, value) = (text[..place].trim(), value.trim());
+        let key = text[..place].trim();
+        let value = value.trim();
         let Some(parsed) = parse_key(key, is_label_character) else {
             return Err(ParseConstraintError::Key {
                 got: got(),

@@ -132,7 +132,8 @@ impl Autoscale {
     /// Returns the bounds that apply at time `at`.
     pub fn bounds(&self, at: Timestamp) -> Bounds {
         const YEAR: Nanos = Nanos::from_secs(366 * 24 * 3600);
-        let (mut min, mut max) = ((Timestamp(0), self.usual().min), (Timestamp(0), self.max));
+        let mut min = (Timestamp(0), self.usual().min);
+        let mut max = (Timestamp(0), self.max);
         for schedule in &self.schedules {
             let clock = Clock::new(&schedule.cron, &schedule.time_zone);
             let year_ago = Timestamp(at.0.saturating_sub(YEAR.0));

@@ -94,16 +94,16 @@ impl NamespaceSpec {
                 reservations: own_reservations,
                 ..
             } = resources.get_or_insert_default();
-            let (limit, reserved) = (
-                own_limits.get_or_insert_default(),
-                own_reservations.get_or_insert_default(),
-            );
+            let limit = own_limits.get_or_insert_default();
+            let reserved = own_reservations.get_or_insert_default();
             fill(
-                (&mut limit.nano_cpus, &mut reserved.nano_cpus),
+                &mut limit.nano_cpus,
+                &mut reserved.nano_cpus,
                 (limits.nano_cpus, reservations.nano_cpus),
             );
             fill(
-                (&mut limit.memory_bytes, &mut reserved.memory_bytes),
+                &mut limit.memory_bytes,
+                &mut reserved.memory_bytes,
                 (limits.memory_bytes, reservations.memory_bytes),
             );
             if limit.pids == 0 {
@@ -121,10 +121,8 @@ impl NamespaceSpec {
         for (container, fields) in spec.containers_with_fields() {
             let amounts =
                 |it: Option<&Resources>| it.map_or((0, 0), |it| (it.nano_cpus, it.memory_bytes));
-            let (reserved, limit) = (
-                amounts(container.reservations()),
-                amounts(container.limits()),
-            );
+            let reserved = amounts(container.reservations());
+            let limit = amounts(container.limits());
             for (resource, amount, field, flag) in [
                 (Cpu, reserved.0, "Reservations.NanoCPUs", "reserve-cpu"),
                 (
@@ -154,7 +152,7 @@ impl NamespaceSpec {
 }
 
 /// Fills in the limit and the reservation of one resource from their defaults. Zero means unset.
-fn fill((limit, reserved): (&mut i64, &mut i64), defaults: (i64, i64)) {
+fn fill(limit: &mut i64, reserved: &mut i64, defaults: (i64, i64)) {
     if defaults == (0, 0) {
         return;
     }

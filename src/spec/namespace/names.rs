@@ -22,18 +22,20 @@ pub fn has_prefix(namespace: &str, name: &str) -> bool {
 
 /// Returns the full name of the object `name` of a namespace. A full name stays as it is.
 pub fn qualify(namespace: &str, name: &str) -> String {
-    match is_default(namespace) || has_prefix(namespace, name) {
-        true => name.to_owned(),
-        false => format!("{namespace}_{name}"),
+    if is_default(namespace) || has_prefix(namespace, name) {
+        name.to_owned()
+    } else {
+        format!("{namespace}_{name}")
     }
 }
 
 /// Like [`qualify`], for a stack. The stack that is named as its namespace needs no prefix, because
 /// the names of its objects get one anyway.
 pub fn qualify_stack(namespace: &str, name: &str) -> String {
-    match name.eq_ignore_ascii_case(namespace) {
-        true => name.to_owned(),
-        false => qualify(namespace, name),
+    if name.eq_ignore_ascii_case(namespace) {
+        name.to_owned()
+    } else {
+        qualify(namespace, name)
     }
 }
 
@@ -44,9 +46,10 @@ pub fn qualify_network(namespace: &str, name: &str, shared: &[String]) -> String
         || name == "ingress"
         || name.parse::<NetworkId>().is_ok()
         || shared.iter().any(|it| it.eq_ignore_ascii_case(name));
-    match is_kept {
-        true => name.to_owned(),
-        false => qualify(namespace, name),
+    if is_kept {
+        name.to_owned()
+    } else {
+        qualify(namespace, name)
     }
 }
 
@@ -59,7 +62,7 @@ impl ServiceSpec {
     /// Qualifies the names of the volumes, secrets, configs, services and networks that the spec
     /// refers to, except `keep_networks`. The service's own name must already be qualified.
     pub fn qualify_references(&mut self, namespace: &str, keep_networks: &[String]) {
-        if is_default(namespace) || self.workload().is_some() {
+        if is_default(namespace) || self.is_workload() {
             return;
         }
         let qualified = |name: &str| qualify(namespace, name);

@@ -98,7 +98,8 @@ impl QuotaResource {
 
     /// Formats an amount exactly, in the syntax of [`Quota::set`]: `1.5`, `512m` or `10`.
     pub fn format(self, amount: i64) -> String {
-        let (sign, size) = (if amount < 0 { "-" } else { "" }, amount.unsigned_abs());
+        let sign = if amount < 0 { "-" } else { "" };
+        let size = amount.unsigned_abs();
         match self {
             Self::Cpu | Self::LimitCpu => format!("{sign}{}", parse::exact_cpus(size)),
             Self::Memory | Self::LimitMemory => format!("{sign}{}", parse::exact_size(size)),

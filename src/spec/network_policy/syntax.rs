@@ -34,7 +34,8 @@ impl FromStr for PolicyRule {
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
         let wrong = |allowed| ParseError::new("policy rule", text, allowed);
-        let (mut rule, mut peer) = (Self::default(), PolicyPeer::default());
+        let mut rule = Self::default();
+        let mut peer = PolicyPeer::default();
         if text.trim() == "all" {
             return Ok(rule);
         }
@@ -75,9 +76,12 @@ impl FromStr for PolicyRule {
 
 impl PolicyPeer {
     fn terms(&self) -> Vec<String> {
-        let selecting = |name: &str, selector: &LabelSelector| match selector.is_empty() {
-            true => name.to_owned(),
-            false => format!("{name}={selector}"),
+        let selecting = |name: &str, selector: &LabelSelector| {
+            if selector.is_empty() {
+                name.to_owned()
+            } else {
+                format!("{name}={selector}")
+            }
         };
         let namespaces = self.namespace_selector.iter().map(|selector| {
             let is_alone =
@@ -127,7 +131,8 @@ impl FromStr for PolicyPort {
             (Ok(port), _) => (Some(port), None),
             (Err(error), None) => return Err(error),
             (Err(_), Some((first, last))) => {
-                let (first, last) = (parse::port_number(first)?, parse::port_number(last)?);
+                let first = parse::port_number(first)?;
+                let last = parse::port_number(last)?;
                 if last < first {
                     return Err(ParseError::new("port range", text, "the lower port first"));
                 }

@@ -22,7 +22,8 @@ pub fn autoscale(text: &str, previous: Option<Autoscale>) -> Result<Option<Autos
     for field in fields(text)? {
         let setting = field.split_once('=');
         let (key, value) = setting.ok_or_else(|| wrong(&field, "off, or KEY=VALUE,…"))?;
-        let (key, value) = (key.trim(), value.trim());
+        let key = key.trim();
+        let value = value.trim();
         let is_off = value == "off";
         match key {
             "min" => autoscale.min = Some(count(value)?),

@@ -26,18 +26,20 @@ pub(crate) fn port_number(text: &str) -> Result<u16, ParseError> {
 
 /// Quotes a field, if necessary, so that [`fields`](super::fields) reads it back.
 fn quote_field(field: &str) -> Cow<'_, str> {
-    match field.contains([',', '"']) {
-        true => format!("\"{}\"", field.replace('"', "\"\"")).into(),
-        false => field.into(),
+    if field.contains([',', '"']) {
+        format!("\"{}\"", field.replace('"', "\"\"")).into()
+    } else {
+        field.into()
     }
 }
 
 /// Quotes a word, if necessary, so that [`words`](super::words) reads it back.
 pub(crate) fn quote_word(word: &str) -> Cow<'_, str> {
     let is_special = |char: char| char.is_whitespace() || matches!(char, '\'' | '"' | '\\');
-    match word.is_empty() || word.contains(is_special) {
-        true => format!("'{}'", word.replace('\'', r"'\''")).into(),
-        false => word.into(),
+    if word.is_empty() || word.contains(is_special) {
+        format!("'{}'", word.replace('\'', r"'\''")).into()
+    } else {
+        word.into()
     }
 }
 
@@ -89,7 +91,8 @@ pub fn exact_size(bytes: u64) -> String {
 
 /// Formats units of 10^-9 CPUs as a decimal number without trailing zeros.
 pub fn exact_cpus(nano_cpus: u64) -> String {
-    let (whole, fraction) = (nano_cpus / 1_000_000_000, nano_cpus % 1_000_000_000);
+    let whole = nano_cpus / 1_000_000_000;
+    let fraction = nano_cpus % 1_000_000_000;
     let text = format!("{whole}.{fraction:09}");
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }

@@ -120,10 +120,8 @@ pub fn ulimit(text: &str) -> Result<Ulimit, ParseError> {
     let wrong = || ParseError::new("ulimit", text, "NAME=SOFT[:HARD], such as nofile=1024:2048");
     let (name, limits) = text.split_once('=').ok_or_else(wrong)?;
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
-    let (soft, hard): (i64, i64) = (
-        soft.parse().map_err(|_| wrong())?,
-        hard.parse().map_err(|_| wrong())?,
-    );
+    let soft: i64 = soft.parse().map_err(|_| wrong())?;
+    let hard: i64 = hard.parse().map_err(|_| wrong())?;
     if name.is_empty() || (hard != -1 && (soft == -1 || soft > hard)) {
         return Err(ParseError::new(
             "ulimit",

@@ -74,7 +74,8 @@ fn long(text: &str) -> Result<ParsedPorts, ParseError> {
     let mut port = PortConfig::default();
     let mut extension = PortExtension::default();
     let mut mode = None;
-    let (mut published, mut targets) = (None, Vec::new());
+    let mut published = None;
+    let mut targets = Vec::new();
     for field in fields(text)? {
         let (key, value) = field.split_once('=').ok_or_else(|| wrong(ALLOWED))?;
         let numbers = || {
@@ -168,7 +169,8 @@ fn pairs(
     }
     let published = published.unwrap_or_else(|| vec![0; targets.len()]);
     if targets.len() != published.len() && targets.len() != 1 {
-        let (many, few) = (published.len(), targets.len());
+        let many = published.len();
+        let few = targets.len();
         return Err(wrong(&format!(
             "as many published ports as targets, or one target (got {many} published ports and {few} targets)"
         )));
@@ -192,7 +194,8 @@ fn pairs(
 
 fn range(text: &str) -> Option<Vec<u16>> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let (first, last) = (first.parse::<u16>().ok()?, last.parse::<u16>().ok()?);
+    let first = first.parse::<u16>().ok()?;
+    let last = last.parse::<u16>().ok()?;
     (first <= last).then(|| (first..=last).collect())
 }
 

@@ -97,9 +97,10 @@ impl HttpRoute {
 
     /// Like [`Self::path`], but empty for `/`.
     pub(super) fn prefix(&self) -> &str {
-        match self.exact && self.path != "/" {
-            true => &self.path,
-            false => self.path.trim_end_matches('/'),
+        if self.exact && self.path != "/" {
+            &self.path
+        } else {
+            self.path.trim_end_matches('/')
         }
     }
 
@@ -111,9 +112,10 @@ impl HttpRoute {
     /// Returns `HOST[/PATH]`, which identifies the route within its service. An exact path ends
     /// with `$`.
     pub fn address(&self) -> String {
-        match self.exact {
-            true => self.host() + &self.pattern(),
-            false => self.host() + self.prefix(),
+        if self.exact {
+            self.host() + &self.pattern()
+        } else {
+            self.host() + self.prefix()
         }
     }
 

@@ -69,14 +69,17 @@ impl Routing {
 
     /// Returns the URL at which clients reach a route, without a trailing slash.
     pub fn url(&self, route: &HttpRoute) -> String {
-        let (scheme, port, default_port) = match route.redirects() {
-            true => ("https", self.https_port(), Self::HTTPS_PORT),
-            false => ("http", self.http_port(), Self::HTTP_PORT),
+        let (scheme, port, default_port) = if route.redirects() {
+            ("https", self.https_port(), Self::HTTPS_PORT)
+        } else {
+            ("http", self.http_port(), Self::HTTP_PORT)
         };
-        let (host, path) = (route.host(), route.prefix());
-        match port == default_port {
-            true => format!("{scheme}://{host}{path}"),
-            false => format!("{scheme}://{host}:{port}{path}"),
+        let host = route.host();
+        let path = route.prefix();
+        if port == default_port {
+            format!("{scheme}://{host}{path}")
+        } else {
+            format!("{scheme}://{host}:{port}{path}")
         }
     }
 
@@ -115,7 +118,8 @@ impl Routing {
             found.push(problem(field, port.to_string(), expected, fix));
         }
         if found.is_empty() && self.http_port() == self.https_port() {
-            let (got, expected) = (self.https_port(), "different ports for HTTP and HTTPS");
+            let got = self.https_port();
+            let expected = "different ports for HTTP and HTTPS";
             found.push(problem("HttpsPort", got.to_string(), expected, fix));
         }
         found

@@ -145,7 +145,8 @@ impl Clock {
             let instant = self.zone.to_ambiguous_timestamp(noon).compatible().ok()?;
             Some(self.zone.to_offset(instant))
         };
-        let (before, after) = (offset(day.yesterday()), offset(day.tomorrow()));
+        let before = offset(day.yesterday());
+        let after = offset(day.tomorrow());
         before.is_some() && before == after && {
             let midnight = self.zone.to_ambiguous_timestamp(day.at(0, 0, 0, 0));
             let start = midnight.earlier().ok();

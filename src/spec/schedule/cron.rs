@@ -131,7 +131,8 @@ impl Cron {
 
     /// Returns whether a day matches. `weekday` counts from Sunday, which is 0.
     pub const fn has_day(&self, day: u8, weekday: u8) -> bool {
-        let (in_month, in_week) = (self.days.has(day), self.weekdays.has(weekday));
+        let in_month = self.days.has(day);
+        let in_week = self.weekdays.has(weekday);
         if self.days.open || self.weekdays.open {
             in_month && in_week
         } else {

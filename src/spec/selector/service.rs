@@ -147,7 +147,8 @@ impl FromStr for SelectorPort {
 impl fmt::Display for SelectorPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let target = self.target.as_ref().map(|target| format!(":{target}"));
-        let (target, suffix) = (target.unwrap_or_default(), self.protocol.suffix());
+        let target = target.unwrap_or_default();
+        let suffix = self.protocol.suffix();
         let mut list = OptionList::default();
         list.push(format_args!("{}{target}{suffix}", self.port));
         list.text("name", &self.name);

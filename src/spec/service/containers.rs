@@ -163,7 +163,7 @@ impl ServiceSpec {
     /// Returns whether a separate container must own the task's network and IPC namespaces, because
     /// they have to outlive the containers that use them.
     pub fn needs_sandbox(&self) -> bool {
-        !self.other_containers().is_empty() || self.restarts_in_place() || self.workload().is_some()
+        !self.other_containers().is_empty() || self.restarts_in_place() || self.is_workload()
     }
 
     pub fn restarts_in_place(&self) -> bool {
@@ -206,7 +206,8 @@ impl ServiceSpec {
             return total;
         }
         let peak = |amount: fn(&Resources) -> i64| {
-            let (mut running, mut peak) = (0_i64, 0);
+            let mut running = 0_i64;
+            let mut peak = 0;
             for container in self.containers() {
                 let with_it = running.saturating_add(of(container).map_or(0, amount).max(0));
                 peak = with_it.max(peak);
@@ -240,9 +241,10 @@ impl ServiceSpec {
     /// Returns the template of the tasks' host name, which is empty for the engine's default.
     pub fn hostname_template(&self) -> Cow<'_, str> {
         let hostname = &self.task_template.container_spec.hostname;
-        match hostname.is_empty() && self.ordered().is_some() && self.workload().is_none() {
-            true => format!("{}-{{{{.Task.Slot}}}}", self.name.replace('_', "-")).into(),
-            false => hostname.into(),
+        if hostname.is_empty() && self.ordered().is_some() && !self.is_workload() {
+            format!("{}-{{{{.Task.Slot}}}}", self.name.replace('_', "-")).into()
+        } else {
+            hostname.into()
         }
     }
 }

@@ -200,9 +200,10 @@ impl ServiceSpec {
     /// started. With a maximum error rate, that is long enough to measure the rate.
     pub fn update_monitor(&self) -> Nanos {
         let monitor = self.update_policy().monitor;
-        match self.max_error_rate().is_some() && self.has_routes() {
-            true => monitor.max(RollingExtension::ERROR_RATE_MONITOR),
-            false => monitor,
+        if self.max_error_rate().is_some() && self.has_routes() {
+            monitor.max(RollingExtension::ERROR_RATE_MONITOR)
+        } else {
+            monitor
         }
     }
 
@@ -257,7 +258,7 @@ impl ServiceSpec {
 
     /// Whether the service has a virtual IP on its networks (not `dnsrr`, and no workload).
     pub fn wants_vip(&self) -> bool {
-        self.workload().is_none()
+        !self.is_workload()
             && self
                 .endpoint_spec
                 .as_ref()

@@ -144,9 +144,10 @@ fn check_swap(at: &str, resources: &ResourceRequirements, found: &mut Findings) 
 pub(super) fn check_amounts(at: &str, amounts: &Resources, found: &mut Findings) {
     // Kubernetes has no minimum.
     let is_small = |amount: i64, least: i64| amount != 0 && amount < least;
-    let (least_cpus, least_memory) = match found.is_workload {
-        true => (1, 1),
-        false => (MIN_NANO_CPUS, MIN_MEMORY_BYTES),
+    let (least_cpus, least_memory) = if found.is_workload {
+        (1, 1)
+    } else {
+        (MIN_NANO_CPUS, MIN_MEMORY_BYTES)
     };
     if is_small(amounts.nano_cpus, least_cpus) {
         found.add(

@@ -16,7 +16,8 @@ const UNMOUNTABLE: [(&str, &str); 2] = [
 ];
 
 pub(super) fn check_mounts(container: &str, mounts: &[Mount], found: &mut Findings) {
-    let (mut targets, mut directories) = (BTreeSet::new(), BTreeSet::new());
+    let mut targets = BTreeSet::new();
+    let mut directories = BTreeSet::new();
     for (place, mount) in mounts.iter().enumerate() {
         let at = format!("{container}.Mounts[{place}]");
         found.leniently(|found| check_target(mount, &at, found));

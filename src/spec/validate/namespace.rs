@@ -97,10 +97,8 @@ fn check_defaults(spec: &NamespaceSpec, found: &mut Findings) {
         );
     }
     if reserved.pids != 0 {
-        let (got, allowed) = (
-            reserved.pids.to_string(),
-            "processes are limited, not reserved",
-        );
+        let got = reserved.pids.to_string();
+        let allowed = "processes are limited, not reserved";
         found.add(
             "DefaultReservations.Pids",
             got,

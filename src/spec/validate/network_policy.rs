@@ -19,9 +19,10 @@ const MAX_TOTAL: usize = 1_000;
 /// Returns all validation errors of a network policy.
 pub fn validate_network_policy(spec: &NetworkPolicySpec) -> Vec<Problem> {
     let mut found = Findings::default();
-    match spec.kubernetes {
-        true => check_owned_name(&spec.name, &mut found),
-        false => check_service_name(&spec.name, &mut found),
+    if spec.kubernetes {
+        check_owned_name(&spec.name, &mut found)
+    } else {
+        check_service_name(&spec.name, &mut found)
     }
     found.labels(&spec.labels);
     check_known("", &spec.other, &mut found);

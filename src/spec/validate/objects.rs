@@ -204,9 +204,10 @@ pub fn validate_node(spec: &NodeSpec) -> Vec<Problem> {
 }
 
 fn check_mtu(value: &str, has_ipv6: bool, found: &mut Findings) {
-    let (least, family) = match has_ipv6 {
-        true => (MIN_IPV6_MTU, "IPv6"),
-        false => (MIN_MTU, "IPv4"),
+    let (least, family) = if has_ipv6 {
+        (MIN_IPV6_MTU, "IPv6")
+    } else {
+        (MIN_MTU, "IPv4")
     };
     // Docker treats 0 as unset.
     let fits = |mtu| mtu == 0 || mtu >= least;

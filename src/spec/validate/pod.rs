@@ -95,7 +95,8 @@ fn check_names(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) 
         );
     }
     for (index, container) in extension.containers.iter().enumerate() {
-        let (at, name) = (format!("Swarmr.Containers[{index}]"), &container.name);
+        let at = format!("Swarmr.Containers[{index}]");
+        let name = &container.name;
         check_known(&at, &container.other, found);
         if !is_local_name(name) {
             found.name(format!("{at}.Name"), name, is_name_char, LOCAL_NAME);
@@ -112,10 +113,8 @@ fn check_names(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) 
             );
         }
         if !container.options.name.is_empty() {
-            let (got, allowed) = (
-                quoted(&container.options.name),
-                "it names only the main container",
-            );
+            let got = quoted(&container.options.name);
+            let allowed = "it names only the main container";
             found.add(format!("{at}.Options.Name"), got, allowed, "use Name");
         }
     }
@@ -126,12 +125,13 @@ fn check_start_order(spec: &ServiceSpec, extension: &Extension, found: &mut Find
     let mut earlier = BTreeSet::from([spec.main_container().name]);
     for (index, container) in extension.containers.iter().enumerate() {
         let is_peer = container.role == ContainerRole::Peer;
-        let (allowed, fix) = match is_peer {
-            true => ("expected the main container or an earlier peer", ""),
-            false => (
+        let (allowed, fix) = if is_peer {
+            ("expected the main container or an earlier peer", "")
+        } else {
+            (
                 "only a peer can wait for another container",
                 "init containers and sidecars start in their listed order",
-            ),
+            )
         };
         let mut names = container.wait_for.iter();
         if let Some(name) = names.find(|name| !is_peer || !earlier.contains(name.as_str())) {
@@ -169,7 +169,8 @@ fn check_log_options(spec: &ServiceSpec, found: &mut Findings) {
 
 /// Rejects the settings that all containers of a task share, on a container other than the main one.
 fn check_task_wide(container: ContainerRef<'_>, fields: &ContainerFields, found: &mut Findings) {
-    let (spec, host) = (container.spec, container.host_config);
+    let spec = container.spec;
+    let host = container.host_config;
     let has_generic = container
         .reservations()
         .is_some_and(|it| !it.generic_resources.is_empty());
@@ -230,7 +231,8 @@ fn check_variables(container: ContainerRef<'_>, at: &str, found: &mut Findings) 
     // A container label lists these names, separated by commas.
     let is_allowed = |char: char| char.is_ascii_graphic() && !matches!(char, '=' | ',');
     for (index, source) in sources.iter().enumerate() {
-        let (at, name) = (format!("{at}.EnvFrom[{index}]"), &source.name);
+        let at = format!("{at}.EnvFrom[{index}]");
+        let name = &source.name;
         check_known(&at, &source.other, found);
         check_value_ref(&format!("{at}.From"), &source.from, found);
         if !(1..=255).contains(&name.len()) || !name.chars().all(is_allowed) {

@@ -11,7 +11,8 @@ use crate::service::{Protocol, PublishMode};
 pub(super) fn check_ports(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
     // Count the matching ports and entries up front instead of searching for each entry, because a
     // range can have thousands of ports.
-    let (mut published, mut entries) = (BTreeMap::new(), BTreeMap::new());
+    let mut published = BTreeMap::new();
+    let mut entries = BTreeMap::new();
     for port in spec.ports() {
         let exact = PortExtension::about(port);
         *published.entry(subject(&exact)).or_insert(0) += 1;

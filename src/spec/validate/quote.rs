@@ -9,9 +9,10 @@ pub(crate) fn quoted(name: &str) -> String {
     let count = name.chars().count();
     let shown: String = name.chars().take(MAX_CHARACTERS).collect();
     let shown = shown.escape_default();
-    match count > MAX_CHARACTERS {
-        true => format!("\"{shown}…\" ({count} characters)"),
-        false => format!("\"{shown}\""),
+    if count > MAX_CHARACTERS {
+        format!("\"{shown}…\" ({count} characters)")
+    } else {
+        format!("\"{shown}\"")
     }
 }
 

@@ -167,10 +167,8 @@ fn check_ordered_config(config: &UpdateConfig, name: &str, found: &mut Findings)
             "use stop-first order",
         );
     }
-    let (field, allowed) = (
-        format!("{name}Config.Parallelism"),
-        "an ordered service replaces one slot at a time",
-    );
+    let field = format!("{name}Config.Parallelism");
+    let allowed = "an ordered service replaces one slot at a time";
     match config.parallelism {
         1 => {}
         // Clients send 0 when they set only other fields.

@@ -96,7 +96,8 @@ fn refuse_kubernetes_secrets(routes: &[(String, HttpRoute)], found: &mut Finding
 
 /// Checks the routes against each other. Each comes with the path of its field.
 fn check_conflicts(routes: &[(String, HttpRoute)], found: &mut Findings) {
-    let (mut addresses, mut sources) = (BTreeSet::new(), BTreeMap::new());
+    let mut addresses = BTreeSet::new();
+    let mut sources = BTreeMap::new();
     for (at, route) in routes {
         let source = route.certificate_source();
         if !addresses.insert(route.address()) {

@@ -27,9 +27,10 @@ pub(super) const PORT_NAME: &str =
 /// Returns all validation errors of a selector service.
 pub fn validate_selector_service(spec: &SelectorServiceSpec) -> Vec<Problem> {
     let mut found = Findings::default();
-    match spec.kubernetes {
-        true => check_owned_name(&spec.name, &mut found),
-        false => check_service_name(&spec.name, &mut found),
+    if spec.kubernetes {
+        check_owned_name(&spec.name, &mut found)
+    } else {
+        check_service_name(&spec.name, &mut found)
     }
     found.labels(&spec.labels);
     check_known("", &spec.other, &mut found);
@@ -103,7 +104,9 @@ fn check_destination(spec: &SelectorServiceSpec, found: &mut Findings) {
 
 fn check_ports(spec: &SelectorServiceSpec, found: &mut Findings) {
     found.at_most("Ports", spec.ports.len(), MAX_PORTS);
-    let (mut ports, mut names, mut published) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut ports = BTreeSet::new();
+    let mut names = BTreeSet::new();
+    let mut published = BTreeSet::new();
     for (index, port) in spec.ports.iter().enumerate() {
         let at = format!("Ports[{index}]");
         check_known(&at, &port.other, found);

@@ -31,7 +31,7 @@ pub fn warnings(spec: &ServiceSpec) -> Vec<Problem> {
 
 fn check(spec: &ServiceSpec) -> Findings {
     let mut found = Findings {
-        is_workload: spec.workload().is_some(),
+        is_workload: spec.is_workload(),
         ..Findings::default()
     };
     if found.is_workload {
@@ -130,7 +130,8 @@ fn check_placement(placement: &Placement, found: &mut Findings) {
             continue;
         };
         let field = format!("TaskTemplate.Placement.Constraints[{place}]");
-        let (got, allowed) = (format!("{constraint:?}"), error.to_string());
+        let got = format!("{constraint:?}");
+        let allowed = error.to_string();
         if !is_set_based(constraint)
             && matches!(&error, ParseConstraintError::Key { key, .. } if is_well_formed(key))
         {

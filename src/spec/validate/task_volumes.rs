@@ -38,7 +38,8 @@ pub(super) fn check_task_volumes(spec: &ServiceSpec, found: &mut Findings) {
     let mounted: BTreeSet<&String> = mounts.map(|it| &it.name).collect();
     let mut names = BTreeSet::new();
     for (index, volume) in spec.task_volumes().iter().enumerate() {
-        let (at, name) = (format!("Swarmr.TaskVolumes[{index}]"), &volume.name);
+        let at = format!("Swarmr.TaskVolumes[{index}]");
+        let name = &volume.name;
         check_known(&at, &volume.other, found);
         if !is_local_name(name) {
             found.name(format!("{at}.Name"), name, is_name_char, LOCAL_NAME);
@@ -122,7 +123,8 @@ fn check_files(volume: &TaskVolume, at: &str, found: &mut Findings) {
 
 pub(super) fn check_value_ref(at: &str, reference: &ValueRef, found: &mut Findings) {
     check_known(at, &reference.other, found);
-    let (field, name) = (format!("{at}.Name"), &reference.name);
+    let field = format!("{at}.Name");
+    let name = &reference.name;
     if !reference.kubernetes {
         check_name(&field, reference.kind, name, found);
     } else if name.len() > MAX_KEY_BYTES || name.contains(|it: char| it == '/' || it.is_control()) {
@@ -184,7 +186,8 @@ pub(super) fn check_volume_mounts(
                 "add it there",
             );
         }
-        let (field, path) = (format!("{at}.SubPath"), &mount.sub_path);
+        let field = format!("{at}.SubPath");
+        let path = &mount.sub_path;
         if !is_inner_path(path) {
             found.add(field, quoted(path), INNER_PATH, "");
         } else if !found.is_workload

@@ -68,7 +68,8 @@ fn has_fitting_mode(spec: &ServiceSpec, workload: &Workload) -> bool {
 fn check_variables(options: &ContainerOptions, at: &str, found: &mut Findings) {
     let is_allowed = |char: char| char != '=' && !char.is_control();
     for (index, variable) in options.variables.iter().enumerate() {
-        let (at, name) = (format!("{at}.Variables[{index}]"), &variable.name);
+        let at = format!("{at}.Variables[{index}]");
+        let name = &variable.name;
         let is_prefix = matches!(variable.value, VariableValue::AllKeys(_));
         if (name.is_empty() && !is_prefix) || !name.chars().all(is_allowed) {
             found.name(

@@ -66,9 +66,11 @@ impl UsedRanges {
     }
 
     fn add_node(&mut self, node: &Node) {
-        let (name, host) = (node.name_text(), &node.description.host_network);
+        let name = node.name_text();
+        let host = &node.description.host_network;
         for route in &host.routes {
-            let (range, device) = (route.destination, &route.device);
+            let range = route.destination;
+            let device = &route.device;
             self.add(range, || match device.as_str() {
                 "" => format!("the route {range} of node {name}"),
                 device => format!("the route {range} ({device}) of node {name}"),
@@ -162,7 +164,8 @@ impl State {
             name: name.to_owned(),
             conflict,
         };
-        let (host, dns) = (&description.host_network, &description.engine_dns);
+        let host = &description.host_network;
+        let dns = &description.engine_dns;
         // Most nodes have no conflict, and are not compared with each network.
         let mut needed = host.needed_addresses(dns, peers);
         let has_conflict = needed.any(|(address, _)| overlays.contains(address));

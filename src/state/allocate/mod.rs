@@ -29,7 +29,7 @@ impl Network {
     /// address. Returns `None` if the pool is exhausted.
     pub fn hold(&mut self, holder: Holder) -> Option<Ipv4Addr> {
         if let Holder::Gateway(node) = holder
-            && let Some(offset) = self.former_gateway(node)
+            && let Some(offset) = self.previous_gateway(node)
         {
             self.hold_at(offset, holder);
             return self.subnet.host(offset);
@@ -57,7 +57,7 @@ impl Network {
         }
     }
 
-    fn former_gateway(&self, node: NodeId) -> Option<u32> {
+    fn previous_gateway(&self, node: NodeId) -> Option<u32> {
         let found = self.former_gateways.iter().find(|it| *it.1 == node);
         found.map(|it| *it.0)
     }
@@ -122,9 +122,9 @@ impl State {
         &mut self,
         service: ServiceId,
         spec: &ServiceSpec,
-        former: &Endpoint,
+        previous: &Endpoint,
     ) -> Result<Endpoint, Rejected> {
-        let ports = self.allocate_ports(service, spec, &former.ports)?;
+        let ports = self.allocate_ports(service, spec, &previous.ports)?;
         let wanted: BTreeSet<NetworkId> = if spec.wants_vip() {
             self.networks_of(spec).into_iter().collect()
         } else {
@@ -132,7 +132,7 @@ impl State {
         };
         // Check that every network has a free address before changing anything.
         for id in &wanted {
-            if former.virtual_addresses.contains_key(id) {
+            if previous.virtual_addresses.contains_key(id) {
                 continue;
             }
             let network = self.networks.get(id).ok_or_else(|| Rejected::NotFound {
@@ -146,8 +146,8 @@ impl State {
                 });
             }
         }
-        let mut virtual_addresses = former.virtual_addresses.clone();
-        for (id, address) in &former.virtual_addresses {
+        let mut virtual_addresses = previous.virtual_addresses.clone();
+        for (id, address) in &previous.virtual_addresses {
             if !wanted.contains(id) {
                 virtual_addresses.remove(id);
                 self.change_network(*id, |network| network.release(*address));
@@ -247,9 +247,9 @@ impl State {
 
     /// Forgets the previous gateway addresses of a removed node.
     pub(crate) fn forget_gateways(&mut self, node: NodeId) {
-        let former = |it: &Arc<Network>| Some((it.id, it.former_gateway(node)?));
-        let former: Vec<_> = self.networks.values().filter_map(former).collect();
-        for (id, offset) in former {
+        let previous = |it: &Arc<Network>| Some((it.id, it.previous_gateway(node)?));
+        let previous: Vec<_> = self.networks.values().filter_map(previous).collect();
+        for (id, offset) in previous {
             self.change_network(id, |network| network.former_gateways.remove(&offset));
         }
     }

@@ -18,7 +18,7 @@ impl State {
         &self,
         service: ServiceId,
         spec: &ServiceSpec,
-        former: &[PortConfig],
+        previous: &[PortConfig],
     ) -> Result<Vec<PortConfig>, Rejected> {
         self.check_port_conflicts(service, spec)?;
         // The ports of this spec that are fixed or have been allocated, and those of the proxy.
@@ -40,7 +40,7 @@ impl State {
                             .publisher(port.protocol, number)
                             .is_none()
                 };
-                port.published_port = former
+                port.published_port = previous
                     .iter()
                     .find(|had| {
                         had.target_port == port.target_port
@@ -110,7 +110,8 @@ impl State {
         let cluster = self.cluster().filter(|_| port != 0)?;
         let port_of = |addr: &str| addr.rsplit_once(':')?.1.parse().ok();
         let is_dialled = || self.nodes().any(|node| port_of(&node.addr) == Some(port));
-        let (remote, kubernetes) = (cluster.spec.remote_api(), cluster.spec.kubernetes_api());
+        let remote = cluster.spec.remote_api();
+        let kubernetes = cluster.spec.kubernetes_api();
         match protocol {
             Protocol::Udp if port == cluster.data_path_port => Some("unencrypted overlay networks"),
             Protocol::Udp if port == TUNNEL_PORT => Some("encrypted overlay networks"),

@@ -49,15 +49,18 @@ mod tests {
     /// Prefixes of both families that are close enough to overlap often, with host bits set and
     /// some lengths too large.
     fn prefix() -> impl Strategy<Value = Prefix> {
-        (any::<bool>(), any::<u8>(), 0..12_u8).prop_map(|(is_v4, low, extra)| match is_v4 {
-            true => Prefix {
-                length: 23 + extra,
-                address: [10, 0, 0, low].into(),
-            },
-            false => Prefix {
-                length: 119 + extra,
-                address: [0xfd00, 0, 0, 0, 0, 0, 0, u16::from(low)].into(),
-            },
+        (any::<bool>(), any::<u8>(), 0..12_u8).prop_map(|(is_v4, low, extra)| {
+            if is_v4 {
+                Prefix {
+                    length: 23 + extra,
+                    address: [10, 0, 0, low].into(),
+                }
+            } else {
+                Prefix {
+                    length: 119 + extra,
+                    address: [0xfd00, 0, 0, 0, 0, 0, 0, u16::from(low)].into(),
+                }
+            }
         })
     }
 

@@ -188,9 +188,10 @@ impl State {
             let published = self.tcp_publishers(port).any(|it| it.id == id);
             let other = self.tcp_publishers(port).find(|it| it.id != id);
             if publishes && (adds_first_route || !published) {
-                let owner = match is_routed {
-                    true => format!("service {}", spec.name),
-                    false => self.other_route_owner(id)?.to_string(),
+                let owner = if is_routed {
+                    format!("service {}", spec.name)
+                } else {
+                    self.other_route_owner(id)?.to_string()
                 };
                 Some(format!(
                     "port {port}/tcp is in use by the proxy, which serves the routes of \

@@ -16,24 +16,31 @@ impl State {
     pub(crate) fn allocate_selector_ports(
         &self,
         spec: &SelectorServiceSpec,
-        former: Option<&SelectorService>,
+        previous: Option<&SelectorService>,
     ) -> Result<Vec<Option<u16>>, Rejected> {
         let name = spec.name.as_str();
-        let held: BTreeSet<_> = former.iter().flat_map(|it| it.published_ports()).collect();
+        let held: BTreeSet<_> = previous
+            .iter()
+            .flat_map(|it| it.published_ports())
+            .collect();
         // What it already holds is accepted, so that a conflict that an automatic rollback left does
         // not block a change of the selector.
-        let user = |protocol, number| match held.contains(&(protocol, number)) {
-            true => None,
-            false => self.port_user(protocol, number),
+        let user = |protocol, number| {
+            if held.contains(&(protocol, number)) {
+                None
+            } else {
+                self.port_user(protocol, number)
+            }
         };
         let mut own = BTreeSet::new();
         for port in &spec.ports {
             let Some(number) = port.published.filter(|it| *it != 0) else {
                 continue;
             };
-            let by = match own.insert((port.protocol, number)) {
-                true => user(port.protocol, number),
-                false => Some(format!("another port of selector service {name}")),
+            let by = if own.insert((port.protocol, number)) {
+                user(port.protocol, number)
+            } else {
+                Some(format!("another port of selector service {name}"))
             };
             if let Some(by) = by {
                 return Err(port_in_use(port.protocol, number, &by));
@@ -45,7 +52,7 @@ impl State {
                 published.push(port.published);
                 continue;
             }
-            let had = former
+            let had = previous
                 .iter()
                 .flat_map(|it| it.spec.ports.iter().zip(&it.published));
             let had = had.filter(|(it, _)| (it.protocol, it.port) == (port.protocol, port.port));

@@ -39,9 +39,10 @@ impl State {
             Some(asked) => self.requested_subnet(asked)?,
             None => self.free_subnet(&used)?,
         };
-        let subnet6 = match spec.enable_ipv6 {
-            true => Some(self.allocate_subnet6(spec, subnet, vni)?),
-            false => None,
+        let subnet6 = if spec.enable_ipv6 {
+            Some(self.allocate_subnet6(spec, subnet, vni)?)
+        } else {
+            None
         };
         for range in Prefix::of_network(subnet, subnet6) {
             if let Some(with) = used.overlap(range) {
@@ -133,9 +134,10 @@ impl State {
     fn first_free_subnet(&self, used: &UsedRanges, prefix: u8) -> Result<Subnet, Rejected> {
         let pools = self.cluster().map_or(&[][..], |it| &it.address_pools);
         let is_recent = self.level() >= ClusterVersion::THIRD;
-        let start = match is_recent && pools == [DEFAULT_POOL] {
-            true => DEFAULT_POOL_START,
-            false => Ipv4Addr::UNSPECIFIED,
+        let start = if is_recent && pools == [DEFAULT_POOL] {
+            DEFAULT_POOL_START
+        } else {
+            Ipv4Addr::UNSPECIFIED
         };
         let all = || pools.iter().flat_map(|pool| pool.split(prefix));
         let from_start = all().filter(|subnet| subnet.base() >= start);

@@ -83,9 +83,10 @@ impl State {
             worker: worker_token.unwrap_or_else(|| cluster.join_tokens.worker.clone()),
             manager: manager_token.unwrap_or_else(|| cluster.join_tokens.manager.clone()),
         };
-        cluster.unlock_key = match cluster.spec.locks_managers() {
-            true => unlock_key.or_else(|| cluster.unlock_key.take()),
-            false => None,
+        cluster.unlock_key = if cluster.spec.locks_managers() {
+            unlock_key.or_else(|| cluster.unlock_key.take())
+        } else {
+            None
         };
         cluster.meta.write(index, at);
         Ok(Reply::Written { version: index })

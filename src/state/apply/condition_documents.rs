@@ -40,8 +40,7 @@ impl State {
             return Vec::new();
         }
         let uses = |service: &&Arc<Service>| {
-            service.spec.workload().is_some()
-                && service.all_specs().any(|it| self.uses_document(it, key))
+            service.spec.is_workload() && service.all_specs().any(|it| self.uses_document(it, key))
         };
         self.services().filter(uses).collect()
     }
@@ -88,7 +87,7 @@ impl State {
             _ => None,
         };
         let specs = services.iter().map(|it| &*it.spec).chain(new);
-        let workloads = specs.filter(|it| it.workload().is_some());
+        let workloads = specs.filter(|it| it.is_workload());
         let accounts: Vec<&str> = workloads.map(|it| self.namespace_of(&it.name)).collect();
         let changes = match op {
             Op::WriteDocuments(write) => write.changes.as_slice(),

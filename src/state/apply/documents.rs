@@ -84,8 +84,10 @@ impl State {
 
     /// Checks that keys and UIDs stay unique, and that the documents stay within their total size.
     fn check_document_changes(&self, changes: &[DocumentChange]) -> Result<(), Rejected> {
-        let (mut keys, mut uids) = (BTreeSet::new(), BTreeSet::new());
-        let (mut added, mut freed) = (0, 0);
+        let mut keys = BTreeSet::new();
+        let mut uids = BTreeSet::new();
+        let mut added = 0;
+        let mut freed = 0;
         for DocumentChange { key, content, .. } in changes {
             let uid = content
                 .as_ref()
@@ -143,10 +145,10 @@ impl State {
             }
             return self.route_document_written(index, &key);
         };
-        let former = self
+        let previous = self
             .document(&key)
             .filter(|it| it.content.uid == content.uid);
-        let mut meta = former.map_or(Meta::new(index, at), |it| it.meta);
+        let mut meta = previous.map_or(Meta::new(index, at), |it| it.meta);
         meta.write(index, at);
         let document = Arc::new(Document { key, meta, content });
         self.documents.insert(document.clone());

@@ -167,17 +167,18 @@ impl State {
                 version: made.meta.version,
             });
         }
-        let former = files.known(renewal.former, renewal.version)?;
-        if former.superseded || former.spec.name() != renewal.spec.name() {
-            return Err(immutable(former));
+        let previous = files.known(renewal.former, renewal.version)?;
+        if previous.superseded || previous.spec.name() != renewal.spec.name() {
+            return Err(immutable(previous));
         }
-        let number = former.number + 1;
+        let number = previous.number + 1;
         let versions = files.versions(renewal.spec.name());
         let versions: BTreeSet<FileId> = versions.into_iter().map(Into::into).collect();
-        let (before, name) = (self.clone(), renewal.spec.name().to_owned());
+        let before = self.clone();
+        let name = renewal.spec.name().to_owned();
         let files = table(self);
-        if let Some(former) = files.all.get_mut(&renewal.former) {
-            Arc::make_mut(former).superseded = true;
+        if let Some(previous) = files.all.get_mut(&renewal.former) {
+            Arc::make_mut(previous).superseded = true;
         }
         files.superseded.insert(renewal.former);
         files.put(index, at, renewal.id, renewal.spec, number);

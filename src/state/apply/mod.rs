@@ -328,7 +328,8 @@ pub(crate) fn not_found(kind: Kind, id: &impl ToString) -> Rejected {
 
 /// Returns the metadata of an object after a write, which creates it if the client `sent` no version.
 fn written_meta(
-    (kind, name): (Kind, &str),
+    kind: Kind,
+    name: &str,
     stored: Option<Meta>,
     sent: Option<u64>,
     index: u64,

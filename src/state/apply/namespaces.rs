@@ -32,7 +32,7 @@ impl State {
         let stored = self.namespaces.get(name).map(|it| it.meta);
         let meta = match stored {
             None if name == DEFAULT => Meta::new(index, at),
-            _ => written_meta((Kind::Namespace, name), stored, version, index, at)?,
+            _ => written_meta(Kind::Namespace, name, stored, version, index, at)?,
         };
         if stored.is_none() && name != DEFAULT {
             self.check_prefix_is_free(name)?;
@@ -121,15 +121,16 @@ impl State {
             let used = names.find(|it| has_prefix(it, name));
             found.extend(used.map(|it| format!("{it} in the spec of service {}", service.name())));
         }
-        match found.is_empty() {
-            true => Ok(()),
-            false => Err(Rejected::Conflict {
+        if found.is_empty() {
+            Ok(())
+        } else {
+            Err(Rejected::Conflict {
                 problem: format!(
                     "namespace {name} cannot be created, because names that begin with {name}_ are \
                      in use: {}; remove them, or choose another name",
                     listed(&found)
                 ),
-            }),
+            })
         }
     }
 

@@ -22,7 +22,7 @@ impl State {
     ) -> Applied {
         let name = spec.name.as_str();
         let stored = self.network_policy(name).map(|it| it.meta);
-        let meta = written_meta((Kind::NetworkPolicy, name), stored, version, index, at)?;
+        let meta = written_meta(Kind::NetworkPolicy, name, stored, version, index, at)?;
         self.check_nodes_support("network policies")?;
         let namespace = self.namespace_of(name);
         for service in self.services() {
@@ -54,9 +54,10 @@ impl State {
     pub(super) fn check_policies(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejected> {
         let policies = self.policies_beside(&spec.name).map(|it| &it.spec);
         let policies: Vec<&NetworkPolicySpec> = policies.collect();
-        match policies.is_empty() {
-            true => Ok(()),
-            false => self.check_enforceable(id, spec, &policies),
+        if policies.is_empty() {
+            Ok(())
+        } else {
+            self.check_enforceable(id, spec, &policies)
         }
     }
 

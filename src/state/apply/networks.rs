@@ -75,12 +75,13 @@ impl State {
 
     fn check_network_name(&self, name: &str) -> Result<(), Rejected> {
         let mut local = self.local_networks.values();
-        match self.network_names.contains_key(name) || local.any(|it| it.name() == name) {
-            true => Err(Rejected::NameTaken {
+        if self.network_names.contains_key(name) || local.any(|it| it.name() == name) {
+            Err(Rejected::NameTaken {
                 kind: Kind::Network,
                 name: name.to_owned(),
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 

@@ -422,7 +422,8 @@ impl State {
 /// Returns whether a change to a node can affect which networks that node or other nodes can set
 /// up.
 fn differ_in_network(before: &Node, after: &Node) -> bool {
-    let (old, new) = (&before.description, &after.description);
+    let old = &before.description;
+    let new = &after.description;
     old.host_network != new.host_network
         || old.engine_dns != new.engine_dns
         || old.level() != new.level()

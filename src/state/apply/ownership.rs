@@ -26,7 +26,7 @@ impl State {
             Op::CreateService { spec, .. } => (Some(&**spec), "apply"),
             Op::UpdateService { id, change, .. } => match (&**change, spec_of(*id)) {
                 (ServiceChange::RollBack, stored) => (stored, "rollout undo"),
-                (ServiceChange::Spec(new), Some(stored)) if stored.workload().is_some() => {
+                (ServiceChange::Spec(new), Some(stored)) if stored.is_workload() => {
                     let scaled = ServiceSpec {
                         mode: new.mode.clone(),
                         ..stored.clone()

@@ -78,7 +78,8 @@ impl State {
     /// Allocates resources and addresses for a task on `node`. The task holds them from then on.
     pub(super) fn allocate_on_node(
         &mut self,
-        (id, slot): (TaskId, Slot),
+        id: TaskId,
+        slot: Slot,
         node: NodeId,
         requirements: &TaskRequirements,
     ) -> Result<Allocation, PlacementError> {

@@ -19,7 +19,8 @@ use crate::objects::volume::BindCause;
 
 impl State {
     pub(super) fn apply_plan(&mut self, index: u64, at: Timestamp, changes: Vec<Change>) -> Reply {
-        let (mut taken, mut requirements) = (0, None);
+        let mut taken = 0;
+        let mut requirements = None;
         let total = changes.len() as u64;
         let mut changes = changes.into_iter().peekable();
         while let Some(change) = changes.peek() {
@@ -51,7 +52,8 @@ impl State {
             Change::CreateTask(new) => requirements.are_of(new.service, new.spec_version),
             _ => false,
         };
-        let (mut tasks, mut ids) = (Vec::new(), ById::default());
+        let mut tasks = Vec::new();
+        let mut ids = ById::default();
         while let Some(Change::CreateTask(new)) = changes.next_if(belongs) {
             if self.may_create(&new, requirements) && ids.insert(new.id, ()).is_none() {
                 tasks.push(self.build_task(index, at, new, requirements));
@@ -238,7 +240,7 @@ impl State {
         let node = new.node;
         let mut task = Task::new(new, Meta::new(index, at));
         if let Some(node) = node
-            && let Ok(allocation) = self.allocate_on_node((task.id, task.slot), node, requirements)
+            && let Ok(allocation) = self.allocate_on_node(task.id, task.slot, node, requirements)
         {
             assign_to_node(&mut task, at, allocation);
         }
@@ -262,8 +264,9 @@ impl State {
         let (Some(task), Some(requirements)) = (task, requirements) else {
             return false;
         };
-        let (had, slot) = (task.waiting.clone(), task.slot);
-        match self.allocate_on_node((id, slot), node, requirements) {
+        let had = task.waiting.clone();
+        let slot = task.slot;
+        match self.allocate_on_node(id, slot, node, requirements) {
             Ok(allocation) => {
                 self.change_task(index, at, id, |task| assign_to_node(task, at, allocation));
                 if requirements.has_volumes {

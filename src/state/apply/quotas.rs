@@ -58,9 +58,13 @@ impl State {
         if !self.has_namespaces() {
             return Ok(());
         }
-        let former = self.service(id);
-        self.check_quota(&spec.name, QuotaResource::Services, former.is_none().into())?;
-        let had = former.map_or(0, |it| it.spec.ports().len());
+        let previous = self.service(id);
+        self.check_quota(
+            &spec.name,
+            QuotaResource::Services,
+            previous.is_none().into(),
+        )?;
+        let had = previous.map_or(0, |it| it.spec.ports().len());
         let ports = spec.ports().len().saturating_sub(had);
         self.check_quota(&spec.name, QuotaResource::PublishedPorts, ports)?;
 

@@ -20,7 +20,7 @@ impl State {
         let Recovery { node, raft_id } = recovery;
         let me = node.id;
         let members = self.nodes.values().filter(|it| it.member.is_some());
-        let former = members.filter(|it| it.id != me).map(|it| FormerManager {
+        let previous = members.filter(|it| it.id != me).map(|it| FormerManager {
             node: it.id,
             addr: it.addr.clone(),
         });
@@ -31,9 +31,11 @@ impl State {
         // Tasks that were created in lost log entries may still have running containers. Change the
         // seed so that the planner does not generate their IDs again.
         cluster.seed = cluster.seed.wrapping_add(raft_id);
-        for former in former.collect::<Vec<_>>() {
-            cluster.former_managers.retain(|it| it.node != former.node);
-            cluster.former_managers.push(former);
+        for previous in previous.collect::<Vec<_>>() {
+            cluster
+                .former_managers
+                .retain(|it| it.node != previous.node);
+            cluster.former_managers.push(previous);
         }
         cluster.former_managers.retain(|it| it.node != me);
         // The recovering node may be using the ID of a removed node, so lift any revocation of that
@@ -69,9 +71,10 @@ impl State {
 
     /// Records that a manager of the Raft group that lost quorum has been notified of the recovery.
     pub(super) fn former_manager_notified(&mut self, id: NodeId) -> Applied {
-        match self.forget_former_manager(id) {
-            true => Ok(Reply::Done),
-            false => Err(not_found(Kind::Node, &id)),
+        if self.forget_former_manager(id) {
+            Ok(Reply::Done)
+        } else {
+            Err(not_found(Kind::Node, &id))
         }
     }
 

@@ -52,7 +52,8 @@ impl State {
     /// Rejects operations that need a higher level, and new managers that do not support the
     /// current one.
     pub fn permits(&self, op: &Op) -> Result<(), Rejected> {
-        let (needs, level) = (op.needs(), self.level());
+        let needs = op.needs();
+        let level = self.level();
         if needs > level {
             return Err(Rejected::LevelTooLow {
                 needs,
@@ -71,13 +72,14 @@ impl State {
             },
             _ => return Ok(()),
         };
-        match known < level {
-            true => Err(Rejected::ManagerTooOld {
+        if known < level {
+            Err(Rejected::ManagerTooOld {
                 name: name.to_owned(),
                 known,
                 level,
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 

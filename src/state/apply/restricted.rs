@@ -127,7 +127,8 @@ impl State {
         let overlays = overlays.filter(|it| it.spec.ingress || shows(it.id, it.name()));
         let overlays = overlays.map(|it| (it.id, Arc::new(view.restricted_network(it))));
         let local = filtered(&self.local_networks, |it| shows(it.id, it.name()));
-        (view.networks, view.local_networks) = (overlays.collect(), local);
+        view.networks = overlays.collect();
+        view.local_networks = local;
     }
 
     /// Returns a network without the addresses of objects that are not in this state.

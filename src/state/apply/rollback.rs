@@ -196,7 +196,8 @@ impl State {
         self.record_health(&mut service, at);
         let mut spec_version = back.to.spec_version;
         if self.has_unreachable_tasks(&service, &back.to.spec) {
-            (spec_version, service.renewed) = (index, index);
+            spec_version = index;
+            service.renewed = index;
         }
         let redeploys = service.spec_version != spec_version;
         let mut spec = back.to.spec;

@@ -84,12 +84,12 @@ impl State {
         let Some(rotation) = cluster.rotation.take() else {
             return Ok(Reply::Done);
         };
-        let former = std::mem::replace(&mut cluster.authority, rotation.next.authority);
+        let previous = std::mem::replace(&mut cluster.authority, rotation.next.authority);
         if rotation.is_emergency {
             cluster.lost_before = rotation.since;
         }
         cluster.former = (!rotation.is_emergency).then_some(FormerRoot {
-            root_pem: former.root_pem,
+            root_pem: previous.root_pem,
             cross_signed_pem: rotation.next.cross_signed_pem,
             until: index,
         });
@@ -150,11 +150,12 @@ impl State {
         };
         let cluster = Arc::make_mut(cluster);
         let reported = node.description.certificate.as_ref();
-        let until = match node.is_manager() || node.member.is_some() {
-            true => Timestamp(i64::MAX),
-            false => reported
+        let until = if node.is_manager() || node.member.is_some() {
+            Timestamp(i64::MAX)
+        } else {
+            reported
                 .map_or(at, |it| it.expires_at)
-                .max(at + cluster.certificate_life()),
+                .max(at + cluster.certificate_life())
         };
         cluster
             .revoked

@@ -72,9 +72,9 @@ impl RouteCertificates {
                 source,
                 failure,
             } => {
-                let former = self.by_host.get(&host).filter(|it| it.source == source);
-                let issued = former.and_then(|it| it.issued.clone());
-                let renewal = former.and_then(|it| it.renewal);
+                let previous = self.by_host.get(&host).filter(|it| it.source == source);
+                let issued = previous.and_then(|it| it.issued.clone());
+                let renewal = previous.and_then(|it| it.renewal);
                 self.put(RouteCertificate {
                     host,
                     source,

@@ -14,11 +14,13 @@ impl State {
         at: Timestamp,
         found: Vec<ServiceScaling>,
     ) -> Reply {
-        let (mut taken, mut skipped) = (0, 0);
+        let mut taken = 0;
+        let mut skipped = 0;
         for one in found {
-            match self.scale_service(index, at, one) {
-                true => taken += 1,
-                false => skipped += 1,
+            if self.scale_service(index, at, one) {
+                taken += 1;
+            } else {
+                skipped += 1;
             }
         }
         Reply::Planned { taken, skipped }

@@ -23,33 +23,36 @@ impl State {
         mut spec: SelectorServiceSpec,
     ) -> Applied {
         let name = spec.name.as_str();
-        let former = self.selector_service(name).cloned();
-        let stored = former.as_ref().map(|it| it.meta);
-        let meta = written_meta((Kind::SelectorService, name), stored, version, index, at)?;
-        if former.is_none() {
+        let previous = self.selector_service(name).cloned();
+        let stored = previous.as_ref().map(|it| it.meta);
+        let meta = written_meta(Kind::SelectorService, name, stored, version, index, at)?;
+        if previous.is_none() {
             self.check_no_selector_named(name)?;
             // A Kubernetes workload has no DNS names.
             let service = self
                 .service_names
                 .get(name)
                 .and_then(|id| self.service(*id));
-            let is_workload = service.is_some_and(|it| it.spec.workload().is_some());
-            if !is_workload && self.has_name_in_any_case(name) {
-                let (kind, name) = (Kind::Service, name.to_owned());
+            let has_dns_name = service.is_none_or(|it| it.spec.semantics().has_dns_name);
+            if has_dns_name && self.has_name_in_any_case(name) {
+                let kind = Kind::Service;
+                let name = name.to_owned();
                 return Err(Rejected::NameTaken { kind, name });
             }
         }
         self.check_nodes_support("selector services")?;
         let network = self.selector_network(&spec.network)?.clone();
-        let had = former.as_ref().map_or(0, |it| it.published_ports().count());
+        let had = previous
+            .as_ref()
+            .map_or(0, |it| it.published_ports().count());
         let wanted = spec.ports.iter().filter(|it| it.published.is_some());
         let more = wanted.count().saturating_sub(had);
         self.check_quota(name, QuotaResource::PublishedPorts, more)?;
-        let published = self.allocate_selector_ports(&spec, former.as_deref())?;
+        let published = self.allocate_selector_ports(&spec, previous.as_deref())?;
         if !spec.kubernetes {
             self.check_added_routes(&spec, self)?;
         }
-        let address = self.allocate_selector_address(&spec, &network, former.as_deref())?;
+        let address = self.allocate_selector_address(&spec, &network, previous.as_deref())?;
         spec.network = network.id.to_string();
         let selector = SelectorService {
             meta,
@@ -58,27 +61,28 @@ impl State {
             address,
             published,
         };
-        self.replace_selector(index, former.as_deref(), Some(selector));
+        self.replace_selector(index, previous.as_deref(), Some(selector));
         Ok(Reply::Written { version: index })
     }
 
     pub(super) fn remove_selector_service(&mut self, index: u64, name: &str) -> Applied {
-        let former = self.selector_services.remove(name);
-        let former = former.ok_or_else(|| not_found(Kind::SelectorService, &name))?;
-        self.release_selector_address(&former);
-        self.replace_selector(index, Some(&former), None);
+        let previous = self.selector_services.remove(name);
+        let previous = previous.ok_or_else(|| not_found(Kind::SelectorService, &name))?;
+        self.release_selector_address(&previous);
+        self.replace_selector(index, Some(&previous), None);
         Ok(Reply::Done)
     }
 
     /// Rejects a name that a selector service has in any case, because DNS ignores case.
     pub(super) fn check_no_selector_named(&self, name: &str) -> Result<(), Rejected> {
         let mut names = self.selector_services.keys();
-        match names.any(|it| it.eq_ignore_ascii_case(name)) {
-            true => Err(Rejected::NameTaken {
+        if names.any(|it| it.eq_ignore_ascii_case(name)) {
+            Err(Rejected::NameTaken {
                 kind: Kind::SelectorService,
                 name: name.to_owned(),
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 
@@ -108,9 +112,9 @@ impl State {
         &mut self,
         spec: &SelectorServiceSpec,
         network: &Network,
-        former: Option<&SelectorService>,
+        previous: Option<&SelectorService>,
     ) -> Result<Option<Ipv4Addr>, Rejected> {
-        let kept = former.filter(|it| it.network == network.id && spec.wants_vip());
+        let kept = previous.filter(|it| it.network == network.id && spec.wants_vip());
         let kept = kept.and_then(|it| it.address);
         if kept.is_some() && (spec.address.is_none() || spec.address == kept) {
             return Ok(kept);
@@ -125,8 +129,8 @@ impl State {
                 subnet: network.subnet,
             });
         }
-        if let Some(former) = former {
-            self.release_selector_address(former);
+        if let Some(previous) = previous {
+            self.release_selector_address(previous);
         }
         if !spec.wants_vip() {
             return Ok(None);
@@ -148,14 +152,14 @@ impl State {
     fn replace_selector(
         &mut self,
         index: u64,
-        former: Option<&SelectorService>,
+        previous: Option<&SelectorService>,
         new: Option<SelectorService>,
     ) {
-        let both = former.into_iter().chain(&new);
+        let both = previous.into_iter().chain(&new);
         let networks = both.map(|it| it.network).collect();
-        let name = former.or(new.as_ref()).map(|it| it.name().to_owned());
-        if let Some(former) = former {
-            self.selector_index.remove(former);
+        let name = previous.or(new.as_ref()).map(|it| it.name().to_owned());
+        if let Some(previous) = previous {
+            self.selector_index.remove(previous);
         }
         if let Some(new) = new {
             self.selector_index.add(&new);

@@ -25,7 +25,7 @@ impl State {
             return self.roll_back_to(index, at, id, revision);
         }
         let mut service = Service::clone(service);
-        let is_workload = service.spec.workload().is_some();
+        let is_workload = service.spec.is_workload();
         let changed = match steer {
             ServiceAction::Promote { from, to_the_end } => promote(&mut service, from, to_the_end)?,
             // A workload's document says whether it is paused, also while it has no rollout.
@@ -201,7 +201,7 @@ pub(super) fn start_restart(service: &mut Service, index: u64, at: Timestamp) {
             service
                 .rollout
                 .as_ref()
-                .filter(|_| service.spec.workload().is_none()),
+                .filter(|_| service.spec.semantics().keeps_rollback_target),
         ),
     );
 }
@@ -211,8 +211,7 @@ fn stop(service: &mut Service) -> Result<bool, Rejected> {
         service.spec.mode,
         Mode::ReplicatedJob(_) | Mode::GlobalJob(_)
     );
-    // A Kubernetes Job can be suspended.
-    if is_job && service.spec.workload().is_none() {
+    if is_job && !service.spec.semantics().suspends_jobs {
         return Err(not_now(
             service,
             "jobs end by themselves; remove it instead",

@@ -45,8 +45,7 @@ impl State {
                 name: spec.name,
             });
         }
-        // A workload has no DNS name.
-        if spec.workload().is_none() {
+        if spec.semantics().has_dns_name {
             self.check_no_selector_named(&spec.name)?;
         }
         self.check_networks(&spec)?;
@@ -128,9 +127,8 @@ impl State {
         self.record_health(&mut service, at);
         // A lower partition continues the last update, and so keeps its rollback target.
         let continues = !redeploys && self.releases_partition(&service, &spec);
-        // A workload is rolled back by a write of its earlier template.
-        let is_workload = spec.workload().is_some();
-        service.previous = previous(&service, &spec, redeploys, continues).filter(|_| !is_workload);
+        let keeps_target = spec.semantics().keeps_rollback_target;
+        service.previous = previous(&service, &spec, redeploys, continues).filter(|_| keeps_target);
         let rolls = service.job.is_none() && !spec.is_workload_of(WorkloadKind::Pod);
         let old = std::mem::replace(&mut service.spec, Arc::new(spec));
         service.endpoint = endpoint;
@@ -162,7 +160,7 @@ impl State {
             let target = service.spec_version;
             let update = Rollout::started(RolloutState::Updating, target, at, "update in progress");
             service.rollout =
-                Some(update.follows(service.rollout.as_ref().filter(|_| !is_workload)));
+                Some(update.follows(service.rollout.as_ref().filter(|_| keeps_target)));
         }
         let completed = completed_by_run(self.tasks_of(id));
         jobs::respecified(&mut service, &old, redeploys, &completed, at);
@@ -263,7 +261,7 @@ impl State {
             .chain(
                 self.services
                     .get(&id)
-                    .map(|former| self.networks_of(&former.spec))
+                    .map(|previous| self.networks_of(&previous.spec))
                     .into_iter()
                     .flatten(),
             )
@@ -279,20 +277,20 @@ impl State {
             self.keeping_near.remove(&id);
         }
         let service = Arc::new(service);
-        let former = self.services.insert(id, service.clone());
-        self.index_service(id, former.as_deref());
+        let previous = self.services.insert(id, service.clone());
+        self.index_service(id, previous.as_deref());
         self.index_balance(id);
-        self.index_dependencies(id, former.as_ref().map(|former| former.spec.as_ref()));
-        let specs = former.iter().chain([&service]).map(|it| &*it.spec);
+        self.index_dependencies(id, previous.as_ref().map(|previous| previous.spec.as_ref()));
+        let specs = previous.iter().chain([&service]).map(|it| &*it.spec);
         networks.extend(specs.filter_map(|it| self.host_pod_network(it)));
         self.settle_gateways(&networks);
         self.reconcile_bindings(
             index,
             self.clock,
             id,
-            former.as_ref().map(|it| it.spec.as_ref()),
+            previous.as_ref().map(|it| it.spec.as_ref()),
         );
-        if self.affects_waiting_tasks(former.as_deref(), &service) {
+        if self.affects_waiting_tasks(previous.as_deref(), &service) {
             self.touch_waiting(index);
         }
         self.touched.service(id, index);
@@ -300,11 +298,12 @@ impl State {
 
     /// Returns whether writing `service` can unblock other services' tasks, or change the reason why
     /// they wait. Otherwise each write would reconcile every service with pending tasks.
-    fn affects_waiting_tasks(&self, former: Option<&Service>, service: &Service) -> bool {
+    fn affects_waiting_tasks(&self, previous: Option<&Service>, service: &Service) -> bool {
         let networks = self.networks_of(&service.spec);
-        let changes_endpoint = match former {
-            Some(former) => {
-                former.endpoint != service.endpoint || self.networks_of(&former.spec) != networks
+        let changes_endpoint = match previous {
+            Some(previous) => {
+                previous.endpoint != service.endpoint
+                    || self.networks_of(&previous.spec) != networks
             }
             None => !service.endpoint.ports.is_empty(),
         };
@@ -312,12 +311,12 @@ impl State {
         let is_exhausted = |id: &NetworkId| self.network(*id).is_some_and(|it| it.free() < 2);
         let has_affinity_rules = !self.keeping_apart.is_empty()
             || !self.keeping_near.is_empty()
-            || former.is_some_and(Service::keeps_apart);
+            || previous.is_some_and(Service::keeps_apart);
         changes_endpoint
             || networks.iter().any(is_exhausted)
             || has_affinity_rules
             || service.spec.has_named_volumes()
-            || former.is_some_and(|it| it.spec.has_named_volumes())
+            || previous.is_some_and(|it| it.spec.has_named_volumes())
     }
 
     /// Updates the index of services whose tasks are rebalanced, either on request or

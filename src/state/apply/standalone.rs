@@ -98,7 +98,8 @@ impl State {
         let all: Vec<_> = self.attachments.values().cloned().collect();
         for attachments in all {
             let mut attachments = Arc::unwrap_or_clone(attachments);
-            let (node, before) = (attachments.node, attachments.len());
+            let node = attachments.node;
+            let before = attachments.len();
             let NodeAttachments {
                 reservations,
                 containers,
@@ -155,7 +156,8 @@ impl State {
     ) -> Result<Ipv4Addr, Rejected> {
         let network = self.networks.get_mut(&id);
         let network = network.ok_or_else(|| not_found(Kind::Network, &id))?;
-        let (name, subnet) = (network.name().to_owned(), network.subnet);
+        let name = network.name().to_owned();
+        let subnet = network.subnet;
         let holder = Holder::Container(node);
         let offset = fixed.map(|address| {
             let offset = subnet.offset(address);
@@ -200,7 +202,8 @@ impl State {
     /// Replaces a node's attachment record, and releases the addresses that only the old record
     /// used.
     fn store_attachments(&mut self, index: u64, attachments: NodeAttachments) {
-        let (node, used) = (attachments.node, attachments.addresses());
+        let node = attachments.node;
+        let used = attachments.addresses();
         let before = match attachments.len() {
             0 => self.attachments.remove(&node),
             _ => self.attachments.insert(node, Arc::new(attachments)),

@@ -45,7 +45,8 @@ impl State {
             task.displaced = None;
             if is_abandoned {
                 task.status.state = TaskState::Orphaned;
-                (task.status.at, task.status.applied_at) = (at, at);
+                task.status.at = at;
+                task.status.applied_at = at;
                 task.status.message = "deleted while its node was down".into();
             }
         });
@@ -93,9 +94,10 @@ impl State {
         if !self.change_task(index, at, id, |_| {}) {
             return Err(not_found(Kind::Task, &id));
         }
-        match metadata == TaskMetadata::default() {
-            true => self.task_metadata.remove(&id),
-            false => self.task_metadata.insert(id, Arc::new(metadata)),
+        if metadata == TaskMetadata::default() {
+            self.task_metadata.remove(&id)
+        } else {
+            self.task_metadata.insert(id, Arc::new(metadata))
         };
         Ok(Reply::Written { version: index })
     }

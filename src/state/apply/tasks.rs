@@ -37,8 +37,10 @@ impl State {
             // node.
             self.touched.load(share.node, index);
         }
-        let (was_placed, is_placed) = (changed.had.is_some(), changed.has.is_some());
-        let (task, has_just_ended) = (changed.task.clone(), changed.result);
+        let was_placed = changed.had.is_some();
+        let is_placed = changed.has.is_some();
+        let task = changed.task.clone();
+        let has_just_ended = changed.result;
         if was_placed != is_placed {
             self.index_task_usage(&task, is_placed);
         }

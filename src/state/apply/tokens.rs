@@ -59,9 +59,10 @@ impl State {
         let token = self.token(id).ok_or_else(|| Rejected::TokenSpent {
             problem: "it was removed".to_owned(),
         })?;
-        let problem = match token.role == node.role {
-            true => token.problem(at),
-            false => Some(format!("it is for a {}", token.role)),
+        let problem = if token.role == node.role {
+            token.problem(at)
+        } else {
+            Some(format!("it is for a {}", token.role))
         };
         if let Some(problem) = problem {
             return Err(Rejected::TokenSpent { problem });

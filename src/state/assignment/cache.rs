@@ -139,9 +139,10 @@ impl AssignmentCache {
             files: take(&mut settings.files),
             settings,
             own: own.tables.clone(),
-            nodes: match has_tunnel {
-                true => self.lists.clone(),
-                false => self.lists.without_tunnels(),
+            nodes: if has_tunnel {
+                self.lists.clone()
+            } else {
+                self.lists.without_tunnels()
             },
             published: self.published.clone(),
             routing,
@@ -172,7 +173,8 @@ impl AssignmentCache {
     fn update_tasks(&mut self, old: &State, state: &State, changed: &BTreeSet<TaskId>) {
         let mut specs = BTreeSet::new();
         for id in changed {
-            let (before, after) = (listed(old, *id), listed(state, *id));
+            let before = listed(old, *id);
+            let after = listed(state, *id);
             if let Some((node, task)) = before {
                 let own = self.nodes.entry(node).or_default();
                 own.counts.remove(task);
@@ -206,7 +208,8 @@ impl AssignmentCache {
 
     fn update_held(&mut self, old: &State, state: &State, changed: &BTreeSet<TaskId>) {
         // An address can pass from one task to another, so compare all changed tasks together.
-        let (before, after) = (held_by(old, changed), held_by(state, changed));
+        let before = held_by(old, changed);
+        let after = held_by(state, changed);
         for (network, address) in before.difference(&after) {
             if let Some(tables) = self.networks.get_mut(network) {
                 tables.held.remove(address);
@@ -226,7 +229,8 @@ impl AssignmentCache {
         let routed = service.and_then(|it| state.routed_service(it));
         set(&mut self.routing.services, id, routed.map(Arc::new));
 
-        let (before, after) = (networks_of(old, id), networks_of(state, id));
+        let before = networks_of(old, id);
+        let after = networks_of(state, id);
         for network in before.difference(&after) {
             if let Some(tables) = self.networks.get_mut(network) {
                 tables.services.remove(&id);

@@ -111,7 +111,8 @@ pub(crate) fn readdressed_services(old: &State, new: &State) -> BTreeSet<Service
 }
 
 fn changed_hosts_and_secrets(old: &State, new: &State) -> (BTreeSet<String>, BTreeSet<String>) {
-    let (before, after) = (&old.route_index, &new.route_index);
+    let before = &old.route_index;
+    let after = &new.route_index;
     let routes = between(&before.routes, &after.routes);
     let routes = routes.flat_map(|(old, new)| old.into_iter().chain(new));
     let mut routes: Vec<&HttpRoute> = routes.flat_map(|it| it.iter()).collect();

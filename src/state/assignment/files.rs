@@ -52,7 +52,8 @@ impl State {
             .map(|spec| (&**spec, BYTES_MAX));
         let following = self.following_specs(specs);
         let following = following.map(|(_, spec)| (spec, FOLLOWED_BYTES_MAX));
-        let (mut files, mut bytes) = (BTreeMap::new(), 0);
+        let mut files = BTreeMap::new();
+        let mut bytes = 0;
         for (spec, limit) in waiting.chain(following) {
             let more = self.files_of(spec, &files);
             let size: usize = more.iter().map(size).sum();
@@ -73,9 +74,10 @@ impl State {
         for (_, spec) in self.following_specs(specs) {
             let namespace = self.namespace_of(&spec.name);
             for reference in spec.value_refs() {
-                let id = match reference.kubernetes {
-                    true => self.document_file(namespace, reference).map(|it| it.id),
-                    false => self.file_named(reference.kind, &reference.name),
+                let id = if reference.kubernetes {
+                    self.document_file(namespace, reference).map(|it| it.id)
+                } else {
+                    self.file_named(reference.kind, &reference.name)
                 };
                 named.extend(
                     id.map(|id| ((reference.kind, reference.assigned_name(namespace)), id)),

@@ -32,7 +32,8 @@ impl<K: Ord + Clone, T> MapDelta<K, T> {
         new: &OrdMap<K, V>,
         encode: impl Fn(K, &V) -> T,
     ) -> Self {
-        let (mut remove, mut insert) = (Vec::new(), Vec::new());
+        let mut remove = Vec::new();
+        let mut insert = Vec::new();
         for item in old.diff(new) {
             match item {
                 DiffItem::Remove(key, _) => remove.push(key.clone()),

@@ -336,9 +336,10 @@ impl State {
             node_addresses6: Vec::new(),
             logins: self.assigned_logins(node, specs),
             former_networks: Vec::new(),
-            kubernetes_api: match self.is_on_pod_network(node) {
-                true => shared.kubernetes_api.clone(),
-                false => Vec::new(),
+            kubernetes_api: if self.is_on_pod_network(node) {
+                shared.kubernetes_api.clone()
+            } else {
+                Vec::new()
             },
             tasks: Vec::new(),
             networks: Vec::new(),

@@ -46,7 +46,8 @@ impl NetworkTables {
     pub(super) fn update(&mut self, state: &State, network: &Network) {
         replace_shared(&mut self.members, state.network_members(network));
         if self.members.is_empty() {
-            (self.settings, self.containers) = (None, Arc::default());
+            self.settings = None;
+            self.containers = Arc::default();
             return;
         }
         let settings = state.network_settings(network);

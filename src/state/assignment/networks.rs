@@ -184,15 +184,17 @@ impl State {
             let host = &node.description.host_network;
             Some(NetworkMember {
                 node: id,
-                vtep: match encrypted {
-                    true => node.tunnel_addr,
-                    false => node.data_path_addr,
+                vtep: if encrypted {
+                    node.tunnel_addr
+                } else {
+                    node.data_path_addr
                 },
                 gateway,
                 is_blocked: !self.installs(node, network.id),
-                sources: match !encrypted && host.lacks(node.data_path_addr) {
-                    true => host.external_addresses().collect(),
-                    false => Vec::new(),
+                sources: if !encrypted && host.lacks(node.data_path_addr) {
+                    host.external_addresses().collect()
+                } else {
+                    Vec::new()
                 },
             })
         });
@@ -252,7 +254,7 @@ impl State {
     /// invalid template, which makes the task fail on its node.
     pub(super) fn hostname_of(&self, task: &Task, node: NodeId) -> Option<String> {
         let spec = self.spec_of(task)?;
-        if spec.workload().is_some() {
+        if spec.is_workload() {
             return Some(self.pod_hostname(task));
         }
         let template = spec.hostname_template();
@@ -339,9 +341,10 @@ impl State {
                 slot: task.slot,
                 address,
                 node,
-                serving: match is_served {
-                    true => self.is_serving(task),
-                    false => starting && !task.open_ports().is_empty(),
+                serving: if is_served {
+                    self.is_serving(task)
+                } else {
+                    starting && !task.open_ports().is_empty()
                 },
                 weight: self.weight(task, node),
                 starting: starting && has_new_names,
@@ -361,7 +364,7 @@ impl State {
             sticky: connections.is_some_and(|it| it.sticky),
             prefer_local: connections.is_some_and(|it| it.prefer_local),
             wakes: service.wakes(),
-            is_workload: service.spec.workload().is_some(),
+            is_workload: service.spec.is_workload(),
             stack: service
                 .spec
                 .stack()

@@ -86,7 +86,8 @@ impl AssignmentParts {
             ..self.settings
         };
         assignment.trust.as_of = self.index;
-        let (node, mut tunnel_peers) = (assignment.node, BTreeSet::new());
+        let node = assignment.node;
+        let mut tunnel_peers = BTreeSet::new();
         for tables in self.networks.values() {
             assignment.networks.extend(tables.assemble(node));
             let selectors = tables.selectors.values();

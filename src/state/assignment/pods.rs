@@ -106,14 +106,13 @@ impl State {
             };
             SecretPayload::new(token.sign(key.expose()))
         });
-        let api = match spec.uses_nodes_network() {
-            true => {
-                let own = context.listeners.iter().find(|it| Some(it.0) == task.node);
-                own.or(context.listeners.first()).map(|it| it.1)
-            }
-            false => context
+        let api = if spec.uses_nodes_network() {
+            let own = context.listeners.iter().find(|it| Some(it.0) == task.node);
+            own.or(context.listeners.first()).map(|it| it.1)
+        } else {
+            context
                 .service_address
-                .map(|it| SocketAddr::from((it, API_SERVICE.1))),
+                .map(|it| SocketAddr::from((it, API_SERVICE.1)))
         };
         Some(AssignedPod {
             name: self.pod_name(task),
@@ -125,9 +124,10 @@ impl State {
             annotations: self.pod_annotations(task),
             api: api.map(|it| (it.ip().to_string(), it.port())),
             token,
-            cluster_ca: match uses(PodField::ClusterCa) {
-                true => context.cluster_ca.clone(),
-                false => Arc::default(),
+            cluster_ca: if uses(PodField::ClusterCa) {
+                context.cluster_ca.clone()
+            } else {
+                Arc::default()
             },
         })
     }

@@ -62,7 +62,8 @@ impl PolicyCache {
         let all =
             LazyCell::new(|| state.label_groups(state.services_and_departed().map(|it| it.id)));
         for policy in state.network_policies() {
-            let (name, resolver) = (policy.name(), Resolver::new(state, policy));
+            let name = policy.name();
+            let resolver = Resolver::new(state, policy);
             let known = match self.policies.get_mut(name) {
                 Some(known) => &mut known.services,
                 None => &mut self.policies.entry(name.to_owned()).or_default().services,

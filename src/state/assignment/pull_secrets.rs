@@ -52,7 +52,8 @@ fn covers(key: &str, reference: &str) -> bool {
         host => host,
     };
     let registry = image::registry(reference);
-    let (patterns, labels) = (host.split('.'), registry.split('.'));
+    let patterns = host.split('.');
+    let labels = registry.split('.');
     let is_host = patterns.clone().count() == labels.clone().count()
         && patterns
             .zip(labels)

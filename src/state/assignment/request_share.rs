@@ -21,13 +21,16 @@ pub(super) fn request_share(service: &Service) -> Option<u64> {
 /// Scales the weights so that `new` has `percent` of their sum, and keeps the proportions within
 /// each group. If either group is empty, the other one takes all requests.
 pub(super) fn split(percent: u64, new: &mut [RouteBackend], old: &mut [RouteBackend]) {
-    let (new_sum, old_sum) = (sum(new), sum(old));
+    let new_sum = sum(new);
+    let old_sum = sum(old);
     if new_sum == 0 || old_sum == 0 {
         return;
     }
-    let (for_new, for_old) = (percent * old_sum, (100 - percent) * new_sum);
+    let for_new = percent * old_sum;
+    let for_old = (100 - percent) * new_sum;
     let common = gcd(for_new, for_old);
-    let (for_new, for_old) = (for_new / common, for_old / common);
+    let for_new = for_new / common;
+    let for_old = for_old / common;
     // Rounding is needed only for thousands of tasks with large weight labels.
     let largest = (heaviest(new) * for_new).max(heaviest(old) * for_old);
     let divisor = largest.div_ceil(u32::MAX.into());
@@ -83,7 +86,8 @@ mod tests {
             new in vec(1..=100u32, 1..30),
             old in vec(1..=100u32, 1..30),
         ) {
-            let (mut scaled, mut rest) = (backends(&new), backends(&old));
+            let mut scaled = backends(&new);
+            let mut rest = backends(&old);
             split(percent, &mut scaled, &mut rest);
             prop_assert_eq!(sum(&scaled) * 100, (sum(&scaled) + sum(&rest)) * percent);
             let factor = scaled[0].weight / new[0];

@@ -65,9 +65,10 @@ impl RouteBackend {
     /// Returns the port at which it takes a route's requests. `None` if it lacks a named port.
     pub fn port(&self, route: &HttpRoute) -> Option<u16> {
         let target = self.targets.iter().find(|it| it.0 == route.port);
-        match self.targets.is_empty() {
-            true => Some(route.port),
-            false => target.map(|it| it.1),
+        if self.targets.is_empty() {
+            Some(route.port)
+        } else {
+            target.map(|it| it.1)
         }
     }
 }
@@ -221,11 +222,13 @@ impl State {
             };
             Some((task.spec_version == service.spec_version, backend))
         });
-        let (mut new, mut old) = (Vec::new(), Vec::new());
+        let mut new = Vec::new();
+        let mut old = Vec::new();
         for (is_new, backend) in backends {
-            match is_new {
-                true => new.push(backend),
-                false => old.push(backend),
+            if is_new {
+                new.push(backend)
+            } else {
+                old.push(backend)
             }
         }
         if let Some(percent) = request_share(service) {

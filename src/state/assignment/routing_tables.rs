@@ -42,7 +42,8 @@ struct ServiceDelta {
 
 impl RoutingTables {
     pub(super) fn assemble(&self, settings: Option<Routing>) -> AssignedRouting {
-        let (certificates, passwords) = (self.certificates.values(), self.passwords.clone());
+        let certificates = self.certificates.values();
+        let passwords = self.passwords.clone();
         AssignedRouting {
             settings,
             routes: Vec::from_iter(self.services.values().flat_map(|it| it.assigned())),

@@ -109,9 +109,11 @@ impl State {
             published: *published,
             masquerade: false,
         });
-        let (mut ports, mut members): (Vec<_>, Vec<_>) = (ports.collect(), Vec::new());
+        let mut ports: Vec<_> = ports.collect();
+        let mut members: Vec<_> = Vec::new();
         for group in groups.iter().filter(|group| group.is_selected_by(it)) {
-            let (before, targets) = (members.len(), targets(it, group.spec));
+            let before = members.len();
+            let targets = targets(it, group.spec);
             let tasks = group.tasks.iter();
             members.extend(tasks.filter_map(|task| self.member(it, task, group.spec, &targets)));
             for port in ports.iter_mut().filter(|port| port.published.is_some()) {
@@ -145,14 +147,13 @@ impl State {
     ) -> Option<SelectorMember> {
         let node = task.node?;
         let on_host = it.spec.kubernetes && spec.is_host_network_pod();
-        let address = match on_host {
-            true => self.node(node)?.data_path_addr,
-            false => {
-                let mut attachments = task.attachments.iter();
-                attachments
-                    .find(|attachment| attachment.network == it.network)?
-                    .address
-            }
+        let address = if on_host {
+            self.node(node)?.data_path_addr
+        } else {
+            let mut attachments = task.attachments.iter();
+            attachments
+                .find(|attachment| attachment.network == it.network)?
+                .address
         };
         let name = short_name(self.namespace_of(it.name()), it.name());
         let is_named = spec

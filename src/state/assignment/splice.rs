@@ -37,7 +37,8 @@ pub(super) fn diff<E: PartialEq, K: Ord, T>(
     key: impl Fn(&E) -> K,
     encode: impl Fn(&E) -> T,
 ) -> Vec<Splice<T>> {
-    let (mut splices, mut splice) = (Vec::new(), Splice::NONE);
+    let mut splices = Vec::new();
+    let mut splice = Splice::NONE;
     let mut old = old.iter().peekable();
     for entry in new {
         while old.next_if(|it| key(it) < key(entry)).is_some() {
@@ -95,9 +96,10 @@ pub(super) fn diff_shared<E: PartialEq, K: Ord, T>(
     key: impl Fn(&E) -> K,
     encode: impl Fn(&E) -> T,
 ) -> Vec<Splice<T>> {
-    match Arc::ptr_eq(old, new) {
-        true => Vec::new(),
-        false => diff(old, new, key, encode),
+    if Arc::ptr_eq(old, new) {
+        Vec::new()
+    } else {
+        diff(old, new, key, encode)
     }
 }
 
@@ -107,9 +109,10 @@ pub(super) fn patch_shared<E: Clone, T>(
     splices: Vec<Splice<T>>,
     decode: impl Fn(T) -> Option<E>,
 ) -> Option<SharedList<E>> {
-    match splices.is_empty() {
-        true => Some(old.clone()),
-        false => patch(old, splices, decode).map(Arc::new),
+    if splices.is_empty() {
+        Some(old.clone())
+    } else {
+        patch(old, splices, decode).map(Arc::new)
     }
 }
 

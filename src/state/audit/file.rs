@@ -114,9 +114,10 @@ impl Verifier {
 }
 
 fn missing(first: u64, last: u64) -> String {
-    match first == last {
-        true => format!("record {first} is missing"),
-        false => format!("records {first} to {last} are missing"),
+    if first == last {
+        format!("record {first} is missing")
+    } else {
+        format!("records {first} to {last} are missing")
     }
 }
 

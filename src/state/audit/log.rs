@@ -80,9 +80,10 @@ impl AuditLog {
 
     /// Returns a record's position in the hash chain, or `None` if the record has been evicted.
     pub fn link(&self, number: u64) -> Option<Link> {
-        match number == self.base.number {
-            true => Some(self.base),
-            false => self.entry(number).map(|entry| entry.link()),
+        if number == self.base.number {
+            Some(self.base)
+        } else {
+            self.entry(number).map(|entry| entry.link())
         }
     }
 

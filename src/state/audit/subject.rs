@@ -63,9 +63,10 @@ impl State {
                 ..
             } => {
                 let rotates = worker_token.is_some() || manager_token.is_some();
-                self.about_cluster(match rotates {
-                    true => "join-token --rotate",
-                    false => "swarm update",
+                self.about_cluster(if rotates {
+                    "join-token --rotate"
+                } else {
+                    "swarm update"
                 })
             }
             Op::ChangeRoot { change, .. } => self.about_cluster(match **change {

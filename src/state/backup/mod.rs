@@ -183,9 +183,10 @@ impl Backup {
 fn restorable(cluster: Option<&Cluster>) -> Result<&Cluster, BackupError> {
     let cluster = cluster.ok_or(BackupError::Empty)?;
     // A newer state may hold data that this version would silently drop.
-    match cluster.level > ClusterVersion::NEWEST {
-        true => Err(unreadable(NotUnderstood(cluster.level))),
-        false => Ok(cluster),
+    if cluster.level > ClusterVersion::NEWEST {
+        Err(unreadable(NotUnderstood(cluster.level)))
+    } else {
+        Ok(cluster)
     }
 }
 

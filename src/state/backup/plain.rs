@@ -60,7 +60,8 @@ pub(super) fn read_header(plain: &mut dyn Read) -> io::Result<(Backup, Take<&mut
         FIXMAP => marker & 0x0f,
         _ => 0,
     };
-    let (mut taken_at, mut term) = (None, None);
+    let mut taken_at = None;
+    let mut term = None;
     for _ in 0..fields {
         match (value::<String>(plain)?.as_str(), taken_at, term) {
             ("taken_at", ..) => taken_at = Some(value(plain)?),

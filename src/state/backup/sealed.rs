@@ -205,7 +205,8 @@ mod tests {
     }
 
     fn open(mut sealed: &[u8], key: &BackupKey) -> Result<Vec<u8>, SealedError> {
-        let (mut opener, mut plain) = (Opener::new(&mut sealed, key), Vec::new());
+        let mut opener = Opener::new(&mut sealed, key);
+        let mut plain = Vec::new();
         match opener.read_to_end(&mut plain) {
             Ok(_) => Ok(plain),
             Err(_) => Err(opener.failure().unwrap()),

@@ -98,8 +98,8 @@ impl State {
 
     /// Updates the reverse dependency index for a service: removes the dependencies of its previous
     /// spec, `former`, and adds those of its current spec.
-    pub(crate) fn index_dependencies(&mut self, id: ServiceId, former: Option<&ServiceSpec>) {
-        for name in former.into_iter().flat_map(named) {
+    pub(crate) fn index_dependencies(&mut self, id: ServiceId, previous: Option<&ServiceSpec>) {
+        for name in previous.into_iter().flat_map(named) {
             self.dependents.remove(&(name.to_owned(), id));
         }
         let now = self.services.get(&id).cloned();

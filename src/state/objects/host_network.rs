@@ -75,7 +75,8 @@ pub struct BlockedNetwork {
 impl Prefix {
     /// Whether the two ranges have an address in common.
     pub fn overlaps(self, other: Self) -> bool {
-        let (this, other) = (self.to_net(), other.to_net());
+        let this = self.to_net();
+        let other = other.to_net();
         this.contains(&other) || other.contains(&this)
     }
 

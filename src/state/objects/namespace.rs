@@ -42,9 +42,10 @@ impl Namespace {
 
     /// Returns a label, including the implied one that holds the namespace's name.
     pub fn label(&self, key: &str) -> Option<&str> {
-        match key == NAME_LABEL {
-            true => Some(self.name()),
-            false => self.spec.labels.get(key).map(String::as_str),
+        if key == NAME_LABEL {
+            Some(self.name())
+        } else {
+            self.spec.labels.get(key).map(String::as_str)
         }
     }
 }
@@ -123,8 +124,9 @@ impl State {
 /// Returns the namespace to which an object with this name belongs if that namespace exists.
 pub(crate) fn prefix_of(object_name: &str) -> Option<Cow<'_, str>> {
     let (prefix, _) = object_name.split_once('_')?;
-    Some(match prefix.bytes().any(|it| it.is_ascii_uppercase()) {
-        true => prefix.to_ascii_lowercase().into(),
-        false => prefix.into(),
+    Some(if prefix.bytes().any(|it| it.is_ascii_uppercase()) {
+        prefix.to_ascii_lowercase().into()
+    } else {
+        prefix.into()
     })
 }

@@ -84,11 +84,13 @@ fn fitted(base: &str, suffix: &str) -> String {
 }
 
 fn dns_characters(name: &str) -> impl Iterator<Item = char> {
-    name.chars()
-        .map(|char| match char.is_ascii_alphanumeric() || char == '.' {
-            true => char.to_ascii_lowercase(),
-            false => '-',
-        })
+    name.chars().map(|char| {
+        if char.is_ascii_alphanumeric() || char == '.' {
+            char.to_ascii_lowercase()
+        } else {
+            '-'
+        }
+    })
 }
 
 /// Returns a dash and the start of an ID, which is the part that varies among a service's tasks.

@@ -39,7 +39,8 @@ impl NamespaceUsage {
     /// Returns the usage of one task of `spec`. A request for all devices of a kind counts as one,
     /// because their number depends on the node.
     pub fn of_task(spec: &ServiceSpec) -> Self {
-        let (reserved, limits) = (spec.task_reservations(), spec.task_limits());
+        let reserved = spec.task_reservations();
+        let limits = spec.task_limits();
         let mut usage = Self {
             nano_cpus: reserved.nano_cpus.max(0),
             memory_bytes: reserved.memory_bytes.max(0),
@@ -95,7 +96,8 @@ impl NamespaceUsage {
     /// resource that `more` does not request never counts. The caller fills in the namespace.
     pub fn exceeded(&self, more: &Self, quota: &Quota) -> Option<QuotaWait> {
         QuotaResource::ALL.into_iter().find_map(|resource| {
-            let (used, needed) = (self.amount(resource)?, more.amount(resource)?);
+            let used = self.amount(resource)?;
+            let needed = more.amount(resource)?;
             QuotaWait::of(quota, resource, used, needed)
         })
     }
@@ -147,7 +149,8 @@ impl QuotaWait {
 
 impl fmt::Display for QuotaWait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (namespace, resource) = (&self.namespace, self.resource);
+        let namespace = &self.namespace;
+        let resource = self.resource;
         let [used, needed, limit] =
             [self.used, self.needed, self.limit].map(|amount| resource.format(amount));
         write!(

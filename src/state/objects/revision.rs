@@ -175,11 +175,11 @@ impl Service {
     }
 }
 
-fn differs_in_scale_only(former: &ServiceSpec, spec: &ServiceSpec) -> bool {
-    if former.mode == spec.mode {
-        return former == spec;
+fn differs_in_scale_only(previous: &ServiceSpec, spec: &ServiceSpec) -> bool {
+    if previous.mode == spec.mode {
+        return previous == spec;
     }
-    let mut scaled = former.clone();
+    let mut scaled = previous.clone();
     scaled.mode = spec.mode.clone();
     scaled == *spec
 }

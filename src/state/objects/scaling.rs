@@ -58,7 +58,8 @@ impl Scaling {
     /// that count in `spec` to the lowest minimum and the highest maximum of the autoscaling
     /// schedules.
     pub fn begun(spec: &mut ServiceSpec, version: u64) -> Self {
-        let (bounds, asked) = (spec.autoscale().map(Autoscale::widest), spec.replicas());
+        let bounds = spec.autoscale().map(Autoscale::widest);
+        let asked = spec.replicas();
         let (Some(bounds), Mode::Replicated(mode)) = (bounds, &mut spec.mode) else {
             return Self::default();
         };
@@ -219,7 +220,8 @@ mod tests {
     /// Records observations, given as pairs of a time in seconds and the replicas needed, for a
     /// service with 10 replicas. Returns the state and the number of writes.
     fn noted(needs: &[(i64, u64)]) -> (Scaling, usize) {
-        let (mut scaling, mut writes) = (Scaling::default(), 0);
+        let mut scaling = Scaling::default();
+        let mut writes = 0;
         for (second, needed) in needs {
             let before = scaling.clone();
             scaling.note(at(*second), *needed, 10, WINDOW);
@@ -240,9 +242,9 @@ mod tests {
             .map(|step| (step * 5, if step == 80 { 7 } else { 4 }))
             .collect();
         let highest = |until: i64| {
-            let told = needs.iter().copied().filter(|(at, _)| *at <= until);
-            let told: Vec<_> = told.collect();
-            noted(&told).0.highest(at(until), WINDOW)
+            let reported = needs.iter().copied().filter(|(at, _)| *at <= until);
+            let reported: Vec<_> = reported.collect();
+            noted(&reported).0.highest(at(until), WINDOW)
         };
         // All ten were needed until the start, and seven at second 400.
         assert_eq!([0, 300, 330].map(highest), [Some(10); 3]);

@@ -71,10 +71,8 @@ impl<'a> TaskLabels<'a> {
 
     /// Returns the labels of the service and then those of the main container, as far as they apply.
     fn sources(self) -> [Option<&'a Labels>; 2] {
-        let (service, own) = (
-            &self.current.labels,
-            &self.spec.task_template.container_spec.labels,
-        );
+        let service = &self.current.labels;
+        let own = &self.spec.task_template.container_spec.labels;
         match self.spec.workload().map(|it| it.kind) {
             None => [Some(service), Some(own)],
             Some(WorkloadKind::Pod) => [Some(service), None],
@@ -87,7 +85,7 @@ impl<'a> TaskLabels<'a> {
             (SERVICE_NAME_LABEL, self.current.name.as_str()),
             (SHORT_NAME_LABEL, self.short_name),
         ];
-        self.spec.workload().is_none().then_some(names)
+        self.spec.semantics().has_name_labels.then_some(names)
     }
 
     /// Returns the labels that Kubernetes' controllers give to each pod.
@@ -104,7 +102,8 @@ impl<'a> TaskLabels<'a> {
                 ("apps.kubernetes.io/pod-index", ordinal(slot).to_string()),
             ],
             (WorkloadKind::CronJob, Some(run)) => {
-                let (name, uid) = (run_job_name(workload, run), run_job_uid(workload, run));
+                let name = run_job_name(workload, run);
+                let uid = run_job_uid(workload, run);
                 vec![
                     ("batch.kubernetes.io/job-name", name.clone()),
                     ("job-name", name),
@@ -191,7 +190,7 @@ impl State {
 
     pub(crate) fn has_own_labels(&self, service: &Service, task: &Task) -> bool {
         self.task_metadata.contains_key(&task.id)
-            || (service.spec.workload().is_some()
+            || (service.spec.is_workload()
                 && service
                     .spec_at(task.spec_version)
                     .is_some_and(|it| has_generated_labels(it)))

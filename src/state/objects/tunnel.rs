@@ -105,9 +105,10 @@ impl TryFrom<String> for TunnelKey {
 
     fn try_from(text: String) -> Result<Self, ParseKeyError> {
         let is_key = text.len() == 64 && text.bytes().all(|it| it.is_ascii_hexdigit());
-        match is_key {
-            true => Ok(Self(text.to_ascii_lowercase())),
-            false => Err(ParseKeyError(text)),
+        if is_key {
+            Ok(Self(text.to_ascii_lowercase()))
+        } else {
+            Err(ParseKeyError(text))
         }
     }
 }

@@ -200,7 +200,8 @@ impl fmt::Display for Waiting {
 
 impl fmt::Display for CrashLoop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (restart, th) = (self.restart, ordinal(self.restart));
+        let restart = self.restart;
+        let th = ordinal(self.restart);
         let until = self.until.whole_seconds();
         write!(f, "restarting at {until}, {restart}{th} time in a row")?;
         if self.last.is_empty() {

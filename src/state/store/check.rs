@@ -288,7 +288,7 @@ fn selectors(state: &State, found: &mut Violations) {
                 .service_names
                 .get(selector.name())
                 .and_then(|id| state.service(*id)))
-            .is_none_or(|it| it.spec.workload().is_some()),
+            .is_none_or(|it| !it.spec.semantics().has_dns_name),
             object,
             || "has the name of a service".to_owned(),
         );

@@ -26,23 +26,23 @@ pub type Difference<'a, T> = (Option<&'a Arc<T>>, Option<&'a Arc<T>>);
 impl State {
     pub fn changed_nodes<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, Node>> {
-        between(&former.nodes, &self.nodes)
+        between(&previous.nodes, &self.nodes)
     }
 
     pub fn changed_services<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, Service>> {
-        between(&former.services, &self.services)
+        between(&previous.services, &self.services)
     }
 
     pub fn changed_networks<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, Network>> {
-        between(&former.networks, &self.networks)
+        between(&previous.networks, &self.networks)
     }
 
     pub fn changed_local_networks<'a>(
@@ -54,65 +54,65 @@ impl State {
 
     pub fn changed_secrets<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, Secret>> {
-        between_files(&former.secrets, &self.secrets)
+        between_files(&previous.secrets, &self.secrets)
     }
 
     pub fn changed_configs<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, Config>> {
-        between_files(&former.configs, &self.configs)
+        between_files(&previous.configs, &self.configs)
     }
 
     pub fn changed_namespaces<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, Namespace>> {
-        between(&former.namespaces, &self.namespaces)
+        between(&previous.namespaces, &self.namespaces)
     }
 
     pub fn changed_selector_services<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, SelectorService>> {
-        between(&former.selector_services, &self.selector_services)
+        between(&previous.selector_services, &self.selector_services)
     }
 
     pub fn changed_network_policies<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, NetworkPolicy>> {
-        between(&former.network_policies, &self.network_policies)
+        between(&previous.network_policies, &self.network_policies)
     }
 
     pub fn changed_volumes<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, Volume>> {
-        between(&former.volumes, &self.volumes)
+        between(&previous.volumes, &self.volumes)
     }
 
     /// Returns the changed certificates of routes, ordered by host.
     pub fn changed_route_certificates<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, RouteCertificate>> {
-        between(&former.certificates.by_host, &self.certificates.by_host)
+        between(&previous.certificates.by_host, &self.certificates.by_host)
     }
 
     /// Returns the changed tasks, ordered by service and ID.
-    pub fn changed_tasks<'a>(&'a self, former: &'a Self) -> Vec<Difference<'a, Task>> {
-        self.tasks.changes(&former.tasks)
+    pub fn changed_tasks<'a>(&'a self, previous: &'a Self) -> Vec<Difference<'a, Task>> {
+        self.tasks.changes(&previous.tasks)
     }
 }
 
 pub(crate) fn between<'a, K: Ord, T: PartialEq>(
-    former: &'a Table<K, T>,
+    previous: &'a Table<K, T>,
     now: &'a Table<K, T>,
 ) -> impl Iterator<Item = Difference<'a, T>> {
-    former.diff(now).map(|item| match item {
+    previous.diff(now).map(|item| match item {
         DiffItem::Add(_, new) => (None, Some(new)),
         DiffItem::Remove(_, old) => (Some(old), None),
         DiffItem::Update { old, new } => (Some(old.1), Some(new.1)),
@@ -120,11 +120,11 @@ pub(crate) fn between<'a, K: Ord, T: PartialEq>(
 }
 
 fn between_files<'a, S: FileSpec>(
-    former: &'a Files<S>,
+    previous: &'a Files<S>,
     now: &'a Files<S>,
 ) -> impl Iterator<Item = Difference<'a, crate::objects::files::File<S>>> {
     let newest = |file: &&Arc<crate::objects::files::File<S>>| !file.superseded;
-    between(&former.all, &now.all)
+    between(&previous.all, &now.all)
         .map(move |(old, new)| (old.filter(newest), new.filter(newest)))
         .filter(|(old, new)| old.is_some() || new.is_some())
 }

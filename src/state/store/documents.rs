@@ -57,7 +57,8 @@ impl Documents {
                 .iter()
                 .map(|(name, index)| (&**name, *index));
             for (namespace, index) in namespaces.chain([("", collection.written)]) {
-                let (resource, namespace) = (resource.to_string(), namespace.to_owned());
+                let resource = resource.to_string();
+                let namespace = namespace.to_owned();
                 writes.push((
                     DocumentScope {
                         resource,
@@ -88,9 +89,10 @@ impl Documents {
         let key = Arc::new(document.key.clone());
         self.record_write(&key.resource, &key.namespace, document.meta.version);
         let collection = self.by_resource.get_mut(key.resource.as_str());
-        if let Some(former) = collection.and_then(|it| it.all.insert(key.clone(), document.clone()))
+        if let Some(previous) =
+            collection.and_then(|it| it.all.insert(key.clone(), document.clone()))
         {
-            self.unindex(&former, &document.content.uid);
+            self.unindex(&previous, &document.content.uid);
         }
         let content = &document.content;
         self.bytes += content.size();
@@ -112,9 +114,9 @@ impl Documents {
     /// Removes a document at log index `index`, if it exists.
     pub(crate) fn remove(&mut self, key: &DocumentKey, index: u64) {
         let collection = self.by_resource.get_mut(key.resource.as_str());
-        if let Some(former) = collection.and_then(|it| it.all.remove(key)) {
+        if let Some(previous) = collection.and_then(|it| it.all.remove(key)) {
             self.record_write(&key.resource, &key.namespace, index);
-            self.unindex(&former, "");
+            self.unindex(&previous, "");
         }
     }
 
@@ -141,15 +143,15 @@ impl Documents {
     }
 
     /// Removes a document from the indexes, except for its UID if that is `next_uid`.
-    fn unindex(&mut self, former: &Document, next_uid: &str) {
-        self.bytes -= former.content.size();
+    fn unindex(&mut self, previous: &Document, next_uid: &str) {
+        self.bytes -= previous.content.size();
         for index in [&mut self.deleting, &mut self.owned, &mut self.warned] {
-            if index.contains_key(&former.key) {
-                index.remove(&former.key);
+            if index.contains_key(&previous.key) {
+                index.remove(&previous.key);
             }
         }
-        if former.content.uid != next_uid {
-            self.by_uid.remove(former.content.uid.as_str());
+        if previous.content.uid != next_uid {
+            self.by_uid.remove(previous.content.uid.as_str());
         }
     }
 }
@@ -238,10 +240,10 @@ impl State {
     /// Returns the documents of a resource that changed since `former`, ordered by key.
     pub fn changed_documents<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
         resource: &str,
     ) -> Vec<Difference<'a, Document>> {
-        match [former, self].map(|it| it.documents.by_resource.get(resource)) {
+        match [previous, self].map(|it| it.documents.by_resource.get(resource)) {
             [Some(old), Some(new)] => between(&old.all, &new.all).collect(),
             [None, Some(new)] => new.all.values().map(|it| (None, Some(it))).collect(),
             [Some(old), None] => old.all.values().map(|it| (Some(it), None)).collect(),

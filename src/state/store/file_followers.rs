@@ -42,9 +42,10 @@ impl State {
     /// Updates the index after the stored specs of a service changed, or the service was deleted.
     pub(crate) fn index_file_follower(&mut self, id: ServiceId) {
         self.index_document_users(id);
-        match self.service_or_departed(id).is_some_and(|it| follows(it)) {
-            true => drop(self.file_followers.insert(id)),
-            false => drop(self.file_followers.remove(&id)),
+        if self.service_or_departed(id).is_some_and(|it| follows(it)) {
+            self.file_followers.insert(id);
+        } else {
+            self.file_followers.remove(&id);
         }
     }
 
@@ -63,7 +64,7 @@ impl State {
             .file_followers
             .iter()
             .filter_map(|id| self.service_or_departed(*id));
-        services.filter(|it| it.spec.workload().is_some())
+        services.filter(|it| it.spec.is_workload())
     }
 }
 

@@ -219,9 +219,10 @@ impl State {
         let selector = self.selector_service(name);
         let new = selector.map_or_else(Vec::new, |it| self.selector_routes(&it.spec));
         let id = route_id(name);
-        match new.is_empty() {
-            true => self.route_index.selectors.remove(&id),
-            false => self.route_index.selectors.insert(id, name.to_owned()),
+        if new.is_empty() {
+            self.route_index.selectors.remove(&id)
+        } else {
+            self.route_index.selectors.insert(id, name.to_owned())
         };
         self.replace_routes(id, new);
     }

@@ -141,7 +141,7 @@ impl State {
 
     /// Updates the index after a service was created, changed or removed. `former` is the service
     /// before that write.
-    pub(crate) fn index_service(&mut self, id: ServiceId, former: Option<&Service>) {
+    pub(crate) fn index_service(&mut self, id: ServiceId, previous: Option<&Service>) {
         let service = self.services.get(&id).cloned();
         let new = service.as_deref().map(|service| Entry {
             footprint: Footprint::of(&service.spec),
@@ -153,7 +153,8 @@ impl State {
             Some(new) => index.entries.insert(id, new),
             None => index.entries.remove(&id),
         };
-        let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
+        let old = old.unwrap_or_default();
+        let new = new.unwrap_or_default();
         index.total = index.total.replacing(old.footprint, new.footprint);
         if old.priority != 0 {
             index.priorities.remove(&(old.priority, id));
@@ -167,7 +168,7 @@ impl State {
         if let Some(network) = new.mesh_network {
             index.meshed.insert((network, id));
         }
-        for port in former.iter().flat_map(|it| &it.endpoint.ports) {
+        for port in previous.iter().flat_map(|it| &it.endpoint.ports) {
             index
                 .ports
                 .remove(&(port.protocol, port.published_port, id));

@@ -69,7 +69,8 @@ mod tests {
     #[test]
     fn ids_are_ordered_whether_buffered_or_merged() {
         let mut random = Ids::new(1, 1);
-        let (mut set, mut model) = (TaskSet::default(), BTreeSet::new());
+        let mut set = TaskSet::default();
+        let mut model = BTreeSet::new();
         for _ in 0..2_000 {
             let id = TaskId::from_bits(Ids::new(2, random.next_u64() % 400).next_bits());
             if model.insert(id) {

@@ -83,9 +83,9 @@ impl Tasks {
 
     /// Returns the old and new value of each task that differs from `former`. The cost is
     /// proportional to the changes.
-    pub(crate) fn changes<'a>(&'a self, former: &'a Self) -> Vec<Difference<'a, Task>> {
+    pub(crate) fn changes<'a>(&'a self, previous: &'a Self) -> Vec<Difference<'a, Task>> {
         let mut changes = Vec::new();
-        for of_service in former.by_service.diff(&self.by_service) {
+        for of_service in previous.by_service.diff(&self.by_service) {
             match of_service {
                 DiffItem::Add(_, new) => changes.extend(new.values().map(|new| (None, Some(new)))),
                 DiffItem::Remove(_, old) => {
@@ -186,7 +186,8 @@ impl Tasks {
     ) -> Option<Changed<'_, R>> {
         let task = self.by_service.get_mut(&id.family())?.get_mut(id)?;
         let service = task.service;
-        let (was_unplaced, had_node) = (task.is_unplaced(), task.node.is_some());
+        let was_unplaced = task.is_unplaced();
+        let had_node = task.node.is_some();
         let had = Share::of(task);
         let result = change(Arc::make_mut(task));
         let has = Share::of(task);

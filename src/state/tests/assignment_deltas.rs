@@ -21,7 +21,8 @@ impl Sessions {
     /// Sends every node its changes, and checks that it arrives at its complete assignment. Returns
     /// the number of bytes sent.
     pub(super) fn sync(&mut self, state: &State) -> usize {
-        let (stamp, drained) = (stamp(state), BTreeSet::new());
+        let stamp = stamp(state);
+        let drained = BTreeSet::new();
         self.cache.update(state, &drained);
         let mut sent_bytes = 0;
         for node in state.nodes().map(|node| node.id) {
@@ -64,7 +65,8 @@ fn one_changed_task_costs_the_same_in_a_small_and_a_large_service() {
         log.report(task(2), TaskState::Failed);
         sessions.sync(&log.state)
     };
-    let (small, large) = (cost(3), cost(500));
+    let small = cost(3);
+    let large = cost(500);
     assert!(small < 1_500, "{small} bytes");
     // Only the numbers in the message are longer.
     assert!(large < small + 30, "{small} and {large} bytes");
@@ -97,7 +99,8 @@ fn a_new_node_costs_each_other_node_the_same_in_a_small_and_a_large_cluster() {
         assert_eq!(counts, [nodes as usize; 3]);
         bytes
     };
-    let (small, large) = (cost(3), cost(200));
+    let small = cost(3);
+    let large = cost(200);
     assert!(small < 1_000, "{small} bytes");
     // Only the numbers in the message are longer.
     assert!(large < small + 30, "{small} and {large} bytes");
@@ -132,7 +135,9 @@ fn a_delta_applies_only_to_its_base() {
         let parts = cache.assignment(&log.state, node(1), stamp(&log.state));
         parts.unwrap()
     };
-    let (first, second, third) = (next(1), next(2), next(3));
+    let first = next(1);
+    let second = next(2);
+    let third = next(3);
     let delta = AssignmentDelta::between(Some(&second), &third);
     assert_eq!(delta.clone().apply(Some(&first)), Err(DeltaMismatch));
     assert_eq!(delta.clone().apply(None), Err(DeltaMismatch));

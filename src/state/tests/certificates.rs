@@ -28,7 +28,8 @@ impl Log {
     }
 
     fn change_root(&mut self, change: RootChange) -> Reply {
-        let (version, spec) = (self.cluster().meta.version, self.cluster().spec.clone());
+        let version = self.cluster().meta.version;
+        let spec = self.cluster().spec.clone();
         self.apply(Op::ChangeRoot {
             version,
             spec: Box::new(spec),
@@ -81,7 +82,8 @@ impl Log {
 fn settled() -> Log {
     let mut log = Log::started();
     log.worker(2);
-    let (version, spec) = (log.cluster().meta.version, log.cluster().spec.clone());
+    let version = log.cluster().meta.version;
+    let spec = log.cluster().spec.clone();
     log.apply(Op::UpdateCluster {
         version,
         spec: Box::new(spec),

@@ -45,7 +45,8 @@ fn a_snapshot_remembers_where_managers_answer() {
 #[test]
 fn a_name_is_free_again_once_its_client_is_locked_out() {
     let mut log = Log::started();
-    let (first, second) = (ClientId::from_bits(1), ClientId::from_bits(2));
+    let first = ClientId::from_bits(1);
+    let second = ClientId::from_bits(2);
     let expires_at = log.now + 10_000;
     let made = log.apply(client(1, expires_at));
     assert_eq!(log.apply(client(1, expires_at)), made, "proposed again");

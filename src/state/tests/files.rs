@@ -115,7 +115,8 @@ fn services_move_to_the_new_version_in_one_step_and_can_return() {
     ));
 
     // Roll one service back to the first version. The next renewal moves all services to the third.
-    let (id, steer) = (service(1), ServiceAction::RollBackTo { revision: 1 });
+    let id = service(1);
+    let steer = ServiceAction::RollBackTo { revision: 1 };
     log.apply(Op::SteerService { id, steer });
     assert_eq!(referred(&log.state, 1), [secret(1).into()]);
     renew(&mut log, 2, 3, "a");
@@ -124,7 +125,8 @@ fn services_move_to_the_new_version_in_one_step_and_can_return() {
     }
     let used = rejected(log.apply(Op::RemoveSecret { id: secret(3) }));
     let services = vec!["web".to_owned(), "api".to_owned()];
-    let (kind, name) = (Kind::Secret, "a".to_owned());
+    let kind = Kind::Secret;
+    let name = "a".to_owned();
     assert_eq!(
         used,
         Rejected::FileInUse {
@@ -150,7 +152,8 @@ fn a_secret_stays_until_the_update_is_over_and_a_rollback_to_it_is_then_rejected
     let mut log = Log::started();
     create(&mut log, 1, "a", "old");
     log.create(1, with_secret(named("web"), 1, "a"));
-    let (id, version) = (service(1), log.version_of(1));
+    let id = service(1);
+    let version = log.version_of(1);
     let change = Box::new(ServiceChange::Spec(named("web")));
     log.apply(Op::UpdateService {
         login: None,

@@ -189,7 +189,8 @@ fn descriptions_sent_ahead_of_a_raise_count_unless_their_node_has_changed() {
     let mut log = older_managers(1);
     log.upgrade(1);
     log.worker(2);
-    let (seen, address) = (log.state.index(), "10.9.9.9".parse().expect("an address"));
+    let seen = log.state.index();
+    let address = "10.9.9.9".parse().expect("an address");
     let ahead = |id| {
         let mut description = add_node(id, Role::Worker).description;
         description.host_network.data_path_addr = Some(address);

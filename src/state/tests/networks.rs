@@ -120,7 +120,8 @@ fn services_share_a_port_at_different_addresses() {
         spec.swarmr.get_or_insert_default().ports = vec![port];
         spec
     };
-    let (mesh, host) = (PublishMode::Ingress, PublishMode::Host);
+    let mesh = PublishMode::Ingress;
+    let host = PublishMode::Host;
     log.create(1, at("one", mesh, "192.0.2.5"));
     for (id, spec) in [
         (2, at("two", mesh, "192.0.2.6")),
@@ -184,7 +185,8 @@ fn task_weight_comes_from_its_node_label() {
     };
     assert_eq!(assigned(&log), (1, true, false));
     let known = log.state.node(node(1)).unwrap();
-    let (mut spec, version) = (known.spec.clone(), known.meta.version);
+    let mut spec = known.spec.clone();
+    let version = known.meta.version;
     spec.labels.insert("size".to_owned(), "3".to_owned());
     let before = log.state.touched().assignments();
     log.apply(Op::UpdateNode {

@@ -29,8 +29,8 @@ impl Log {
 
     fn former(&self) -> Vec<u128> {
         let cluster = self.state.cluster().expect("a cluster");
-        let former = cluster.former_managers.iter();
-        former.map(|it| it.node.bits()).collect()
+        let previous = cluster.former_managers.iter();
+        previous.map(|it| it.node.bits()).collect()
     }
 }
 

@@ -20,7 +20,7 @@ impl Log {
         log
     }
 
-    fn tell_room(&mut self, id: u128, is_short: bool) {
+    fn report_disk_space(&mut self, id: u128, is_short: bool) {
         let mut description = self.state.node(node(id)).unwrap().description.clone();
         description.condition = Condition {
             shortage: is_short.then(|| Shortage {
@@ -43,14 +43,14 @@ impl Log {
 #[test]
 fn writes_stop_before_a_majority_runs_out_of_space() {
     let mut log = Log::with_managers(3);
-    log.tell_room(1, true);
+    log.report_disk_space(1, true);
     assert_eq!(log.state.no_room(), None, "two can write without it");
-    log.tell_room(2, true);
-    let said = log.state.no_room().unwrap().to_string();
+    log.report_disk_space(2, true);
+    let message = log.state.no_room().unwrap().to_string();
     for word in ["n1 has 100 MiB free", "n2 has", "/raft", "256 MiB required"] {
-        assert!(said.contains(word), "{said}");
+        assert!(message.contains(word), "{message}");
     }
-    log.tell_room(2, false);
+    log.report_disk_space(2, false);
     assert_eq!(log.state.no_room(), None);
     // Now the majority depends on the manager that is short of space.
     log.observe(3, NodeState::Down);
@@ -61,9 +61,9 @@ fn writes_stop_before_a_majority_runs_out_of_space() {
 fn both_of_two_managers_need_space_and_workers_do_not() {
     let mut log = Log::with_managers(2);
     log.worker(7);
-    log.tell_room(7, true);
+    log.report_disk_space(7, true);
     assert_eq!(log.state.no_room(), None);
-    log.tell_room(2, true);
+    log.report_disk_space(2, true);
     assert!(log.state.no_room().is_some());
 }
 
@@ -83,8 +83,8 @@ fn manager_that_is_merely_down_blocks_no_writes() {
 fn leader_low_on_space_hands_over_to_one_with_more() {
     let mut log = Log::with_managers(3);
     assert_eq!(log.state.roomier_than(node(1)), None, "it has enough");
-    log.tell_room(1, true);
-    log.tell_room(2, true);
+    log.report_disk_space(1, true);
+    log.report_disk_space(2, true);
     assert_eq!(log.state.roomier_than(node(1)), Some(node(3)));
     log.observe(3, NodeState::Down);
     assert_eq!(log.state.roomier_than(node(1)), None);

@@ -109,7 +109,8 @@ fn stale_scaling_decision_is_rejected() {
 #[test]
 fn recording_peaks_does_not_change_the_version() {
     let mut log = autoscaled();
-    let (version, seen) = (log.version_of(1), written(&log));
+    let version = log.version_of(1);
+    let seen = written(&log);
     assert!(scale(&mut log, seen, None));
     assert_eq!(log.version_of(1), version);
     let kept = State::from_snapshot(&log.state.to_snapshot().unwrap()).unwrap();

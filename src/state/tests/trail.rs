@@ -208,19 +208,19 @@ fn written_down() -> (AuditLog, Vec<String>) {
 fn any_tampering_is_detected() {
     let (trail, lines) = written_down();
     let problems = |lines: &[String]| examine(&lines.join("\n"), &trail).problems;
-    let said = |lines: &[String], wanted: &[&str]| assert_eq!(problems(lines), wanted);
+    let message = |lines: &[String], wanted: &[&str]| assert_eq!(problems(lines), wanted);
     let found = examine(&lines.join("\n"), &trail);
     assert_eq!((found.first, found.head), (1, trail.head()));
-    said(&lines, &[]);
-    said(&[], &[]);
+    message(&lines, &[]);
+    message(&[], &[]);
 
     let mut changed = lines.clone();
     changed[2] = changed[2].replace("\"s3\"", "\"s9\"");
-    said(&changed, &["record 3 was modified"]);
+    message(&changed, &["record 3 was modified"]);
     let mut removed = lines.clone();
     removed.remove(3);
-    said(&removed, &["record 4 is missing"]);
-    said(&lines[..3], &[]);
+    message(&removed, &["record 4 is missing"]);
+    message(&lines[..3], &[]);
     let mut swapped = lines.clone();
     swapped.swap(1, 2);
     let out_of_place = [
@@ -228,19 +228,19 @@ fn any_tampering_is_detected() {
         "record 2 is out of order",
         "record 3 is missing",
     ];
-    said(&swapped, &out_of_place);
+    message(&swapped, &out_of_place);
     let mut torn = lines.clone();
     torn[5].truncate(90);
-    said(&torn, &["line 6 cannot be parsed"]);
+    message(&torn, &["line 6 cannot be parsed"]);
 
     // An attacker who knows the format recomputes all hashes.
-    let mut former = Link::START;
+    let mut previous = Link::START;
     let forged: Vec<String> = changed
         .iter()
         .map(|line| {
             let json = line.split_once(' ').unwrap().1;
-            former = former.next(json);
-            format!("{} {json}", former.hash.hex())
+            previous = previous.next(json);
+            format!("{} {json}", previous.hash.hex())
         })
         .collect();
     let found = problems(&forged);

@@ -78,7 +78,8 @@ fn a_new_password_ends_sessions_and_a_new_role_does_not() {
 #[test]
 fn a_user_who_is_created_again_has_no_sessions() {
     let mut log = signed_in();
-    let (kind, name) = (Kind::User, "alice".to_owned());
+    let kind = Kind::User;
+    let name = "alice".to_owned();
     let why = rejected(log.apply(create_user("alice")));
     let remove = Op::RemoveUser { name: name.clone() };
     assert_eq!(why, Rejected::NameTaken { kind, name });

@@ -43,7 +43,8 @@ pub(super) fn delivered(name: &str, until: Timestamp) -> Op {
 #[test]
 fn alert_fires_until_resolved_and_survives_a_snapshot() {
     let mut log = Log::started();
-    let (h2, h3) = (alert("node-down", "h2"), alert("node-down", "h3"));
+    let h2 = alert("node-down", "h2");
+    let h3 = alert("node-down", "h3");
     log.apply(Op::ChangeAlerts {
         raised: vec![h2.clone(), h3.clone()],
         ended: Vec::new(),

@@ -48,7 +48,8 @@ pub(crate) async fn apply(
     if plan.is_open() {
         return confirmation_page(visitor, &plan, StatusCode::BAD_REQUEST, Ok(String::new()));
     }
-    let (method, body) = (plan.method.clone(), plan.body.clone());
+    let method = plan.method.clone();
+    let body = plan.body.clone();
     let key = visit.form.get("key");
     let insider = &visitor.insider;
     match insider.change(method, &plan.target, body, key).await {

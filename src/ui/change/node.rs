@@ -76,7 +76,8 @@ impl NodeChange {
 
     /// Returns the node's availability and role after the action.
     const fn after(self, node: &Node) -> (Availability, Role) {
-        let (availability, role) = (node.spec.availability, node.spec.role);
+        let availability = node.spec.availability;
+        let role = node.spec.role;
         match self {
             Self::Activate => (Availability::Active, role),
             Self::Pause => (Availability::Pause, role),
@@ -88,7 +89,8 @@ impl NodeChange {
 
     /// Builds the update for a node, conditional on the version that the user saw.
     pub(crate) fn plan(self, state: &State, node: &Node, params: &Query) -> PendingChange {
-        let (name, id) = (node.name_text(), node.id.to_string());
+        let name = node.name_text();
+        let id = node.id.to_string();
         let tasks = usize::try_from(state.usage(node.id).active).unwrap_or(usize::MAX);
         let (title, effect) = match self {
             Self::Activate => (

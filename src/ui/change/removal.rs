@@ -161,9 +161,10 @@ impl Removal {
             dry_run: None,
             params: Vec::new(),
             choice: None,
-            back: match has_page {
-                true => path(&[self.of(), &id]),
-                false => after.clone(),
+            back: if has_page {
+                path(&[self.of(), &id])
+            } else {
+                after.clone()
             },
             after,
         })

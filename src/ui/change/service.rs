@@ -118,16 +118,18 @@ impl ServiceChange {
             Some((_, true)) => fit.push(Self::Resume),
             Some((_, false)) => fit.push(Self::Pause),
         }
-        match service.stopped {
-            true => fit.push(Self::Start),
-            false => fit.extend([Self::Restart, Self::Stop]),
+        if service.stopped {
+            fit.push(Self::Start)
+        } else {
+            fit.extend([Self::Restart, Self::Stop])
         }
         fit
     }
 
     /// Builds the request for a service.
     pub(crate) fn plan(self, service: &Service, params: &Query) -> PendingChange {
-        let (name, id) = (service.name(), service.id.to_string());
+        let name = service.name();
+        let id = service.id.to_string();
         let verb = self.word();
         let steer =
             |query: &[(&str, &str)]| target(&["swarmr", "v1", "services", &id, verb], query);
@@ -210,7 +212,8 @@ fn changes(service: &Service, revision: u64) -> String {
 /// Builds a scaling request. It is an update, so it is conditional on the version that the user
 /// saw.
 fn scale(service: &Service, params: &Query) -> PendingChange {
-    let (name, id) = (service.name(), service.id.to_string());
+    let name = service.name();
+    let id = service.id.to_string();
     let now = match &service.spec.mode {
         Mode::ReplicatedJob(job) => job.total_completions(),
         _ => service.spec.replicas().unwrap_or_default(),

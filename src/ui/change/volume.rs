@@ -123,7 +123,8 @@ fn plan_move(state: &State, name: &str, params: &Query) -> Result<PendingChange,
             ..VolumeChange::Move.pending(name, format!("Move volume {name}"), effect.to_owned())
         });
     };
-    let (id, outcome) = (node.id.to_string(), simulate(state, name, node.id));
+    let id = node.id.to_string();
+    let outcome = simulate(state, name, node.id);
     let title = format!("Move volume {name} to {}", node.name_text());
     let effect = outcome.clone().unwrap_or_default();
     Ok(PendingChange {
@@ -154,7 +155,8 @@ fn simulate(state: &State, name: &str, to: NodeId) -> Result<String, String> {
     let Some(moving) = volume.moving else {
         return Err(format!("volume {name} is already on that node"));
     };
-    let (from, to) = (&moving.from, &moving.to);
+    let from = &moving.from;
+    let to = &moving.to;
     let mut effect = format!("The data will be copied from {from} to {to}.");
     if !volume.services.is_empty() {
         effect += &format!(

@@ -86,7 +86,8 @@ impl EventFilter {
         let picked = picked.into_iter();
         let picked = picked.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let picked = filters(&picked.collect::<Vec<_>>()).unwrap_or_default();
-        let (since, until) = (since.to_string(), until.map(|until| until.to_string()));
+        let since = since.to_string();
+        let until = until.map(|until| until.to_string());
         let mut query = vec![
             ("tasks", "1"),
             ("filters", picked.as_str()),

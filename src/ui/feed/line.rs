@@ -26,9 +26,10 @@ fn item(at: Timestamp, level: Level, whose: &Markup, text: &str) -> Markup {
 }
 
 pub(crate) fn of_log(line: &LogLine, state: &State) -> Markup {
-    let level = match line.is_missing {
-        true => Level::Error,
-        false => Level::of(&line.text),
+    let level = if line.is_missing {
+        Level::Error
+    } else {
+        Level::of(&line.text)
     };
     let whose = match state.task(line.task) {
         Some(task) => html! {

@@ -98,7 +98,8 @@ impl Feed {
     fn follow(&self, insider: &InProcessClient, since: Timestamp) -> BoxStream<'static, Line> {
         match self {
             Self::Log(want) => {
-                let (lines, insider) = (insider.follow_lines(want, since), insider.clone());
+                let lines = insider.follow_lines(want, since);
+                let insider = insider.clone();
                 let lines = lines.map(move |line| Line {
                     at: line.at,
                     html: line::of_log(&line, &insider.state()).into_string(),

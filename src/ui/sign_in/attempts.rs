@@ -62,12 +62,14 @@ impl Attempts {
         from: IpAddr,
         now: Instant,
     ) -> Result<Attempt, Duration> {
-        let (name, from): (NameHash, _) = (Sha256::digest(name).into(), source(from));
+        let name: NameHash = Sha256::digest(name).into();
+        let from = source(from);
         let pair = Bucket::Pair(name, from);
         let mut buckets = self.lock();
-        let charged = match buckets.familiar.contains(&pair) {
-            true => vec![pair],
-            false => vec![pair, Bucket::Name(name), Bucket::Address(from)],
+        let charged = if buckets.familiar.contains(&pair) {
+            vec![pair]
+        } else {
+            vec![pair, Bucket::Name(name), Bucket::Address(from)]
         };
         let wait = charged.iter().map(|it| buckets.wait(*it, now)).max();
         if let Some(wait) = wait.filter(|wait| !wait.is_zero()) {
@@ -156,7 +158,8 @@ mod tests {
 
     #[test]
     fn one_address_gets_five_guesses_and_does_not_lock_the_user_out() {
-        let (attempts, now) = (Attempts::default(), Instant::now());
+        let attempts = Attempts::default();
+        let now = Instant::now();
         for _ in 0..5 {
             attempts.begin("alice", address(1), now).unwrap();
         }
@@ -171,7 +174,8 @@ mod tests {
 
     #[test]
     fn one_network_cannot_try_many_names() {
-        let (attempts, now) = (Attempts::default(), Instant::now());
+        let attempts = Attempts::default();
+        let now = Instant::now();
         let guess = |host: u16| {
             let from = Ipv6Addr::new(0x2001, 0xdb8, 0, 1, 0, 0, 0, host);
             attempts.begin(&format!("user{host}"), from.into(), now)
@@ -182,7 +186,8 @@ mod tests {
 
     #[test]
     fn many_addresses_share_a_names_limit_except_where_the_user_signed_in() {
-        let (attempts, now) = (Attempts::default(), Instant::now());
+        let attempts = Attempts::default();
+        let now = Instant::now();
         let guess = |from| attempts.begin("alice", address(from), now);
         attempts.succeeded(guess(0).unwrap());
         assert!((1..=20).all(|from| guess(from).is_ok()));
@@ -192,7 +197,8 @@ mod tests {
 
     #[test]
     fn only_failures_count() {
-        let (attempts, now) = (Attempts::default(), Instant::now());
+        let attempts = Attempts::default();
+        let now = Instant::now();
         for _ in 0..30 {
             attempts.cancel(attempts.begin("alice", address(1), now).unwrap());
             attempts.succeeded(attempts.begin("bob", address(1), now).unwrap());
@@ -201,7 +207,8 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_a_flood_does_not_reset_a_limit() {
-        let (attempts, now) = (Attempts::default(), Instant::now());
+        let attempts = Attempts::default();
+        let now = Instant::now();
         for _ in 0..5 {
             attempts.begin("alice", address(0), now).unwrap();
         }

@@ -9,7 +9,8 @@ use swarmr_spec::Nanos;
 pub(crate) fn set(
     mut response: Response<Body>,
     visit: &UiRequest,
-    (name, secret): (&str, &str),
+    name: &str,
+    secret: &str,
     lifetime: Nanos,
 ) -> Response<Body> {
     let seconds = lifetime.to_std().as_secs();
@@ -24,5 +25,5 @@ pub(crate) fn set(
 }
 
 pub(crate) fn clear(response: Response<Body>, visit: &UiRequest, name: &str) -> Response<Body> {
-    set(response, visit, (name, ""), Nanos::ZERO)
+    set(response, visit, name, "", Nanos::ZERO)
 }

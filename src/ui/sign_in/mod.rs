@@ -50,7 +50,8 @@ pub(crate) async fn submit(gate: &Authenticator, visit: &UiRequest) -> Response<
         return refuse(StatusCode::FORBIDDEN, &format!("Cannot sign in: {why}."));
     }
     let field = |name: &str| visit.form.get(name).unwrap_or_default();
-    let (name, password) = (field("name").trim(), field("password"));
+    let name = field("name").trim();
+    let password = field("password");
     let attempt = match gate.attempts.begin(name, visit.came.from, Instant::now()) {
         Ok(attempt) => attempt,
         Err(wait) => return too_many(visit, wait),
@@ -70,11 +71,9 @@ pub(crate) async fn submit(gate: &Authenticator, visit: &UiRequest) -> Response<
     }
     // The session of a link would take precedence.
     gate.leave(visit);
-    let (response, name) = (
-        reply::redirect(destination(visit)),
-        visit.user_cookie_name(),
-    );
-    cookie::set(response, visit, (&name, &secret), SESSION_LIFETIME)
+    let response = reply::redirect(destination(visit));
+    let name = visit.user_cookie_name();
+    cookie::set(response, visit, &name, &secret, SESSION_LIFETIME)
 }
 
 /// Ends a named user's session, if the browser has one. If that fails, the browser keeps its cookie,
@@ -104,9 +103,10 @@ fn too_many(visit: &UiRequest, wait: Duration) -> Response<Body> {
 
 /// Returns the page to show after signing in: the one that the user asked for.
 fn destination(visit: &UiRequest) -> &str {
-    let wanted = match visit.method == Method::GET {
-        true => Some(visit.target.as_str()),
-        false => visit.form.get("next"),
+    let wanted = if visit.method == Method::GET {
+        Some(visit.target.as_str())
+    } else {
+        visit.form.get("next")
     };
     wanted.filter(|target| is_view(target)).unwrap_or(PAGE)
 }

@@ -95,7 +95,8 @@ pub(super) fn cluster() -> State {
             restarts: DefaultBox::default(),
         })
     };
-    let (first, second) = (NodeId::from_bits(1), NodeId::from_bits(2));
+    let first = NodeId::from_bits(1);
+    let second = NodeId::from_bits(2);
     let rejected = vec![(NodeRejection::InsufficientResources, 2)];
     apply(Op::Plan(vec![
         new(WEB, 1, 5, Some(first)),
@@ -128,11 +129,9 @@ pub(super) fn cluster() -> State {
 pub(super) fn furnished() -> State {
     let mut state = cluster();
     let mut apply = |op| apply_to(&mut state, op);
-    let (network, secret, config) = (
-        NetworkId::from_bits(20),
-        SecretId::from_bits(21),
-        ConfigId::from_bits(22),
-    );
+    let network = NetworkId::from_bits(20);
+    let secret = SecretId::from_bits(21);
+    let config = ConfigId::from_bits(22);
     let named = |name: &str| NetworkSpec {
         name: name.to_owned(),
         ..NetworkSpec::default()

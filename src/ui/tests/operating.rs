@@ -68,16 +68,19 @@ fn with_app(text: &str) -> State {
 
 #[test]
 fn overview_shows_usage_by_node_and_the_newest_deployments_first() {
-    let (mut ctx, mut report) = (ctx(cluster()), load());
+    let mut ctx = ctx(cluster());
+    let mut report = load();
     let node = &mut report.nodes[0].load;
-    (node.cores_total, node.memory_total_bytes) = (Some(4), Some(4 << 30));
+    node.cores_total = Some(4);
+    node.memory_total_bytes = Some(4 << 30);
     let disk = |used: u64| {
         Some(DiskLoad {
             used_bytes: used << 30,
             total_bytes: 100 << 30,
         })
     };
-    (node.engine_disk, node.state_disk) = (disk(10), disk(95));
+    node.engine_disk = disk(10);
+    node.state_disk = disk(95);
     ctx.data.load = Some(Arc::new(Ok(report)));
     assert_shows(
         &html(&ctx, &View::Overview),
@@ -101,7 +104,8 @@ fn overview_shows_usage_by_node_and_the_newest_deployments_first() {
 fn a_firing_alert_is_listed_once_with_its_severity_and_age() {
     let mut state = cluster();
     let mut alert = ctx(cluster()).data.report.alerts.remove(0);
-    (alert.since, alert.what) = (Timestamp(0), "an older text".to_owned());
+    alert.since = Timestamp(0);
+    alert.what = "an older text".to_owned();
     let raise = Op::ChangeAlerts {
         raised: vec![alert],
         ended: Vec::new(),
@@ -143,7 +147,8 @@ fn a_service_shows_tasks_then_routes_then_its_settings() {
 
 #[test]
 fn a_host_shows_its_problems_traffic_backends_and_certificate() {
-    let (mut ctx, mut route) = (ctx(cluster()), route_info("shop.test"));
+    let mut ctx = ctx(cluster());
+    let mut route = route_info("shop.test");
     route.problems.push("Port 443 is taken.".to_owned());
     let certificate = route.certificate.as_mut().unwrap();
     certificate.state = CertificateState::Failing;
@@ -190,7 +195,8 @@ fn missing_hosts_and_volumes_are_reported() {
 
 #[test]
 fn hostile_settings_and_reports_stay_text() {
-    let (mut ctx, mut route) = (ctx(with_app(HOSTILE)), route_info(HOSTILE));
+    let mut ctx = ctx(with_app(HOSTILE));
+    let mut route = route_info(HOSTILE);
     route.path = HOSTILE.to_owned();
     route.problems.push(HOSTILE.to_owned());
     route.targets[0].backends[0].node = HOSTILE.to_owned();

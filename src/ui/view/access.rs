@@ -50,10 +50,8 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
 
 fn root(ctx: &ViewContext, cluster: &Cluster) -> Markup {
     let end = expires_at(&cluster.authority.root_pem);
-    let (all, waiting) = (
-        ctx.state.nodes().len(),
-        ctx.state.nodes_under_former_root().count(),
-    );
+    let all = ctx.state.nodes().len();
+    let waiting = ctx.state.nodes_under_former_root().count();
     let life = age::in_words(cluster.certificate_life());
     html! {
         (facts(&[

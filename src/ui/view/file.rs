@@ -18,8 +18,10 @@ pub(super) fn of_secret(ctx: &ViewContext, secret: &Secret) -> RenderedView {
     let spec = &secret.spec;
     let summary = summary(
         ctx,
-        (FileKind::Secret, &spec.name),
-        (secret.number, &secret.meta),
+        FileKind::Secret,
+        &spec.name,
+        secret.number,
+        &secret.meta,
         &spec.labels,
     );
     let content = html! { p { "The content of a secret is never shown." } };
@@ -31,8 +33,10 @@ pub(super) fn of_config(ctx: &ViewContext, config: &Config) -> RenderedView {
     let spec = &config.spec;
     let summary = summary(
         ctx,
-        (FileKind::Config, &spec.name),
-        (config.number, &config.meta),
+        FileKind::Config,
+        &spec.name,
+        config.number,
+        &config.meta,
         &spec.labels,
     );
     let content = Part::section("content", "Content", Some(content(&spec.data.0)));
@@ -41,8 +45,10 @@ pub(super) fn of_config(ctx: &ViewContext, config: &Config) -> RenderedView {
 
 fn summary(
     ctx: &ViewContext,
-    (kind, name): (FileKind, &str),
-    (number, meta): (u64, &Meta),
+    kind: FileKind,
+    name: &str,
+    number: u64,
+    meta: &Meta,
     labels: &Labels,
 ) -> Part {
     let labels = labels.iter().map(|(key, value)| format!("{key}={value}"));

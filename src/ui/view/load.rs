@@ -38,18 +38,19 @@ pub(super) fn requests(ctx: &ViewContext) -> Markup {
 
 /// `id` is the prefix of the charts' IDs.
 fn charts(ctx: &ViewContext, report: &LoadReport, id: &str, metrics: &[HistoryMetric]) -> Markup {
-    let (now, nothing) = (now(report), LoadHistory::default());
+    let now = now(report);
+    let nothing = LoadHistory::default();
     let history = report.history.as_ref().unwrap_or(&nothing);
     let steps = known(history, metrics);
     let length = length(history, steps);
     let is_known = (steps.iter().chain([&now])).any(|usage| is_measured(usage, metrics));
     let chart = |place: usize, metric: &HistoryMetric| {
-        let figures: Vec<Option<f64>> = steps.iter().map(metric.read).collect();
+        let samples: Vec<Option<f64>> = steps.iter().map(metric.read).collect();
         let chart = Chart {
             id: &format!("{id}{place}"),
             title: metric.title,
             now: (metric.read)(&now),
-            figures: &figures,
+            samples: &samples,
             length,
             least: metric.least,
             write: metric.write,

@@ -98,7 +98,8 @@ pub(super) fn render(ctx: &ViewContext, stored: &swarmr_state::Namespace) -> Ren
 }
 
 fn summary(ctx: &ViewContext, namespace: &Namespace) -> Part {
-    let (spec, role) = (&namespace.spec, ctx.cluster_role());
+    let spec = &namespace.spec;
+    let role = ctx.cluster_role();
     let is_default = spec.name == swarmr_spec::namespace::DEFAULT;
     let shared = spec.shared_networks.iter().map(String::as_str);
     let body = html! {

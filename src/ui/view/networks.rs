@@ -33,7 +33,8 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
 
 /// Renders how many subnets of the address pools are in use.
 fn pools(cluster: &Cluster, networks: &[&Network]) -> Markup {
-    let (pools, prefix) = (&cluster.address_pools, cluster.subnet_prefix);
+    let pools = &cluster.address_pools;
+    let prefix = cluster.subnet_prefix;
     let subnets = pools.iter().map(|pool| {
         let bits = prefix.saturating_sub(pool.prefix());
         1_u64.checked_shl(bits.into()).unwrap_or(u64::MAX)
@@ -60,7 +61,8 @@ fn row(network: &Network) -> Markup {
 }
 
 pub(super) fn in_use(network: &Network) -> Markup {
-    let (free, all) = (network.free(), network.usable());
+    let free = network.free();
+    let all = network.usable();
     let tone = if network.is_nearly_full() {
         Tone::Bad
     } else {

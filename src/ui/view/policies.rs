@@ -58,7 +58,8 @@ fn row(policy: &NetworkPolicy) -> Markup {
 
 pub(super) fn render(ctx: &ViewContext, stored: &swarmr_state::NetworkPolicy) -> RenderedView {
     let policy = network_policy::render(stored, &ctx.state);
-    let (spec, role) = (&policy.spec, ctx.role_for(&policy.spec.name));
+    let spec = &policy.spec;
+    let role = ctx.role_for(&policy.spec.name);
     let summary = html! {
         (facts(&[
             ("Selector", html! { code { (selected(&spec.selector)) } }),

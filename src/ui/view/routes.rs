@@ -49,9 +49,10 @@ pub(super) fn is_selector(target: &RouteTarget) -> bool {
 }
 
 pub(super) fn target_link(target: &RouteTarget) -> Markup {
-    let kind = match is_selector(target) {
-        true => ObjectKind::SelectorService.path(),
-        false => "services",
+    let kind = if is_selector(target) {
+        ObjectKind::SelectorService.path()
+    } else {
+        "services"
     };
     links([target.service_name.as_str()], kind)
 }

@@ -26,13 +26,13 @@ pub(super) fn part(ctx: &ViewContext, service: &Service) -> Part {
             let ago = length.0 / STEPS * (STEPS - step);
             Timestamp(ctx.now.0 - ago)
         });
-        let figures = moments.map(|at| tasks_at(&service.scaling, now, at));
-        let figures: Vec<Option<f64>> = figures.collect();
+        let samples = moments.map(|at| tasks_at(&service.scaling, now, at));
+        let samples: Vec<Option<f64>> = samples.collect();
         let chart = Chart {
             id: "replicas",
             title: "Desired replicas",
             now: Some(now as f64),
-            figures: &figures,
+            samples: &samples,
             length,
             // Scale the axis to the highest possible replica count.
             least: autoscale.widest().max.max(1) as f64,

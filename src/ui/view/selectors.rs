@@ -66,7 +66,8 @@ pub(super) fn render(ctx: &ViewContext, stored: &swarmr_state::SelectorService) 
 }
 
 fn summary(ctx: &ViewContext, service: &SelectorService) -> Part {
-    let (spec, role) = (&service.spec, ctx.role_for(&service.spec.name));
+    let spec = &service.spec;
+    let role = ctx.role_for(&service.spec.name);
     let options = [
         (spec.sticky, "sticky"),
         (spec.publish_not_ready, "includes tasks that are not ready"),

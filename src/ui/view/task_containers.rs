@@ -71,7 +71,8 @@ fn usage<'a>(ctx: &'a ViewContext, task: &Task, name: &str) -> Option<&'a Contai
 }
 
 fn actions(ctx: &ViewContext, task: &Task, container: &TaskContainerStatus) -> Markup {
-    let (id, name) = (task.id.to_string(), encode(&container.name));
+    let id = task.id.to_string();
+    let name = encode(&container.name);
     let logs = format!("{}?of={id}&container={name}", path(&["logs"]));
     let may_enter = container.state == TaskContainerState::Running
         && ctx.role_for_task(task) >= ClientRole::Operator;

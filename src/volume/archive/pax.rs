@@ -37,7 +37,8 @@ pub(super) fn number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
 
 pub(super) fn format_time(time: Time) -> String {
     let nanos = i128::from(time.seconds) * i128::from(NANOS) + i128::from(time.nanos);
-    let (sign, nanos) = (if nanos < 0 { "-" } else { "" }, nanos.abs());
+    let sign = if nanos < 0 { "-" } else { "" };
+    let nanos = nanos.abs();
     let unit = i128::from(NANOS);
     format!("{sign}{}.{:09}", nanos / unit, nanos % unit)
 }
@@ -74,7 +75,8 @@ pub(super) fn xattr_key(name: &[u8]) -> Vec<u8> {
 }
 
 pub(super) fn xattr_name(key: &[u8]) -> Option<Vec<u8>> {
-    let (mut rest, mut name) = (key.strip_prefix(XATTR_PREFIX)?, Vec::new());
+    let mut rest = key.strip_prefix(XATTR_PREFIX)?;
+    let mut name = Vec::new();
     loop {
         let (byte, after) = match rest {
             [] => return Some(name),

@@ -64,12 +64,14 @@ impl<R: Read> ArchiveReader<R> {
 
     /// The next entry, or `None` at the end of a complete archive. Call [`Self::content`] after each.
     pub(crate) fn next_member(&mut self) -> Result<Option<Member>> {
-        let (mut extended, mut is_announced) = (self.defaults.clone(), false);
+        let mut extended = self.defaults.clone();
+        let mut is_announced = false;
         loop {
             let Some(header) = self.header()? else {
-                return match is_announced {
-                    true => Err(self.malformed("an extended header has no entry")),
-                    false => self.trailer().map(|()| None),
+                return if is_announced {
+                    Err(self.malformed("an extended header has no entry"))
+                } else {
+                    self.trailer().map(|()| None)
                 };
             };
             let flag = header.entry_type().as_byte();
@@ -127,7 +129,8 @@ impl<R: Read> ArchiveReader<R> {
         };
         let stored = self.field(extended.number("size", header.entry_size().ok()))?;
         let device = || {
-            let (major, minor) = (header.device_major().ok()??, header.device_minor().ok()??);
+            let major = header.device_major().ok()??;
+            let minor = header.device_minor().ok()??;
             Some(rustix::fs::makedev(major, minor))
         };
         let mut extents = Vec::new();
@@ -209,7 +212,8 @@ impl<R: Read> ArchiveReader<R> {
             }
             (map.len() <= 2 * EXTENTS_MAX).then_some(())
         };
-        let (gnu, mut map) = (self.field(header.as_gnu())?, Vec::new());
+        let gnu = self.field(header.as_gnu())?;
+        let mut map = Vec::new();
         self.field(add(&mut map, &gnu.sparse))?;
         let mut is_extended = gnu.is_extended();
         while is_extended {
@@ -247,7 +251,8 @@ impl<R: Read> ArchiveReader<R> {
     /// Reads and validates the next header. Returns `None` for a block of zeros, which starts the
     /// end-of-archive marker.
     fn header(&mut self) -> Result<Option<Header>> {
-        let (mut header, is_first) = (Header::new_old(), self.position == 0);
+        let mut header = Header::new_old();
+        let is_first = self.position == 0;
         header.as_mut_bytes().fill(0);
         let read = self.read(header.as_mut_bytes());
         let bytes = header.as_bytes();
@@ -276,9 +281,10 @@ impl<R: Read> ArchiveReader<R> {
             .take(TRAILER_BYTES_MAX)
             .read_to_end(&mut rest);
         let read = read.map_err(Error::Stream)? as u64;
-        match read < TRAILER_BYTES_MAX && rest.iter().all(|byte| *byte == 0) {
-            true => Ok(()),
-            false => Err(self.malformed("data follows the end-of-archive marker")),
+        if read < TRAILER_BYTES_MAX && rest.iter().all(|byte| *byte == 0) {
+            Ok(())
+        } else {
+            Err(self.malformed("data follows the end-of-archive marker"))
         }
     }
 
@@ -331,7 +337,8 @@ fn header_time(header: &Header) -> Option<Time> {
 /// Converts a sparse map to byte ranges. Returns `None` unless the ranges are in order, fit in the
 /// file, and add up to `stored` bytes.
 fn extents(map: &[u64], size: u64, mut stored: u64) -> Option<Vec<Range<u64>>> {
-    let (mut extents, mut end) = (Vec::new(), 0);
+    let mut extents = Vec::new();
+    let mut end = 0;
     for pair in map.chunks(2) {
         let [offset, length] = *pair else {
             return None;

@@ -29,14 +29,16 @@ pub struct Staged {
 impl Staged {
     /// Extracts the whole archive and writes it to disk. The tree at `root` stays as it is.
     pub fn extract(root: &Path, archive: impl Read) -> Result<Self> {
-        let (current, (parent, name)) = (Inode::root(root)?, locate(root)?);
+        let current = Inode::root(root)?;
+        let (parent, name) = locate(root)?;
         let staged = Self {
             parent,
             staging: [&name, SUFFIX].concat(),
         };
         // A daemon that was killed may have left a staging directory behind.
         staged.discard()?;
-        let (staging, top) = (staged.staging.as_slice(), TreePath::default());
+        let staging = staged.staging.as_slice();
+        let top = TreePath::default();
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let directory = rustix::fs::mkdirat(&staged.parent, staging, Mode::RWXU)
             .and_then(|()| rustix::fs::openat(&staged.parent, staging, flags, Mode::empty()))
@@ -55,7 +57,8 @@ impl Staged {
     /// file system. Call this once, while no container has the tree mounted.
     pub fn commit(&self, root: &Path) -> Result<()> {
         let (parent, name) = locate(root)?;
-        let (staging, name) = (self.staging.as_slice(), name.as_slice());
+        let staging = self.staging.as_slice();
+        let name = name.as_slice();
         rustix::fs::renameat_with(&self.parent, staging, &parent, name, RenameFlags::EXCHANGE)
             .context("replace", root.display())?;
         parent.file().sync_all().context("flush", root.display())
@@ -124,8 +127,9 @@ fn extract(archive: impl Read, writer: &mut Writer) -> Result<()> {
         inode.set_metadata(path, &member.entry.metadata, member.accessed)?;
     }
     // A file of zeros is a valid archive, but more likely a backup that was never written.
-    match is_empty {
-        true => Err(Error::Invalid("the archive has no entries".to_owned())),
-        false => Ok(()),
+    if is_empty {
+        Err(Error::Invalid("the archive has no entries".to_owned()))
+    } else {
+        Ok(())
     }
 }

@@ -64,7 +64,10 @@ impl<W: Write> ArchiveWriter<W> {
             entry.metadata.xattrs.clear();
         }
         let mut name = visit.path.with_slashes();
-        let (mut records, mut link, mut device, mut content) = (Vec::new(), Vec::new(), 0, None);
+        let mut records = Vec::new();
+        let mut link = Vec::new();
+        let mut device = 0;
+        let mut content = None;
         let mut record = |key: &str, value: &[u8]| pax::append(&mut records, key.as_bytes(), value);
         let entry_type = match entry.kind {
             Kind::Socket => return Ok(()),
@@ -104,7 +107,8 @@ impl<W: Write> ArchiveWriter<W> {
                 EntryType::Block
             }
         };
-        let (metadata, size) = (entry.metadata, content.as_ref().map_or(0, Content::stored));
+        let metadata = entry.metadata;
+        let size = content.as_ref().map_or(0, Content::stored);
         let mut header = new_header(entry_type, &name, size);
         let is_sparse = content.as_ref().is_some_and(|it| !it.map.is_empty());
         if name.len() > header.as_old().name.len() && !is_sparse {
@@ -167,17 +171,20 @@ impl Content {
             .inode
             .open(OFlags::RDONLY)
             .context("open", visit.path)?;
-        let (mut extents, mut map) = (Vec::<Range<u64>>::new(), Vec::new());
+        let mut extents = Vec::<Range<u64>>::new();
+        let mut map = Vec::new();
         if !is_sparse(&file, size) {
             extents.push(0..size);
             return Ok(Self { file, extents, map });
         }
-        let (mut from, block) = (0, BLOCK_BYTES as u64);
+        let mut from = 0;
+        let block = BLOCK_BYTES as u64;
         while let Some(extent) = next_extent(&file, from, size).context("read", visit.path)? {
             // GNU tar reads each extent from the start of a block.
-            from = match extents.len() + 2 < EXTENTS_MAX {
-                true => extent.end.next_multiple_of(block).min(size),
-                false => size,
+            from = if extents.len() + 2 < EXTENTS_MAX {
+                extent.end.next_multiple_of(block).min(size)
+            } else {
+                size
             };
             extents.push(extent.start - extent.start % block..from);
         }

@@ -51,12 +51,13 @@ impl Hashing {
 
     pub(super) fn checked(self) -> Result<Self> {
         let allowed = BLOCK_BYTES_MIN..=BLOCK_BYTES_MAX;
-        match self.block_bytes.is_power_of_two() && allowed.contains(&self.block_bytes) {
-            true => Ok(self),
-            false => Err(Error::Invalid(format!(
+        if self.block_bytes.is_power_of_two() && allowed.contains(&self.block_bytes) {
+            Ok(self)
+        } else {
+            Err(Error::Invalid(format!(
                 "the source chose an invalid block size of {} bytes",
                 self.block_bytes
-            ))),
+            )))
         }
     }
 
@@ -102,11 +103,15 @@ impl BlockReader {
         (path, inode): (&TreePath, &Inode),
         each: &mut dyn FnMut(Chunk<'_>) -> Result<()>,
     ) -> Result<Blocks> {
-        let (size, block) = (inode.stat.len(), self.hashing.block_bytes);
+        let size = inode.stat.len();
+        let block = self.hashing.block_bytes;
         let file = inode.open(OFlags::RDONLY).context("open", path)?;
         let is_sparse = is_sparse(&file, size);
-        let (mut blocks, mut hashes, mut budget) = (Blocks::new(), Vec::new(), Budget::default());
-        let (mut offset, mut end) = (0, if is_sparse { 0 } else { size });
+        let mut blocks = Blocks::new();
+        let mut hashes = Vec::new();
+        let mut budget = Budget::default();
+        let mut offset = 0;
+        let mut end = if is_sparse { 0 } else { size };
         loop {
             if offset >= end {
                 let extent = next_extent(&file, offset, size).context("read", path)?;
@@ -203,7 +208,8 @@ impl Index {
 
     /// A hash of all paths, metadata and content.
     pub(super) fn digest(&self, hashing: Hashing) -> Result<Hash> {
-        let (mut digest, mut buffer) = (Hash::default(), Vec::new());
+        let mut digest = Hash::default();
+        let mut buffer = Vec::new();
         for (path, record) in &self.records {
             buffer.clear();
             buffer.extend_from_slice(&digest);

@@ -53,17 +53,16 @@ impl<'a> Patch<'a> {
     }
 
     fn checked(&self, offset: u64) -> Result<u64> {
-        match offset <= SIZE_MAX {
-            true => Ok(offset),
-            false => Err(Error::Invalid(format!("{} is too large", self.path))),
+        if offset <= SIZE_MAX {
+            Ok(offset)
+        } else {
+            Err(Error::Invalid(format!("{} is too large", self.path)))
         }
     }
 
     pub(super) fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<()> {
-        let (end, block) = (
-            self.checked(offset)? + bytes.len() as u64,
-            self.block_bytes(),
-        );
+        let end = self.checked(offset)? + bytes.len() as u64;
+        let block = self.block_bytes();
         let written = self.inode.file().write_all_at(bytes, offset);
         written.context("write", self.path)?;
         self.mark_dirty(offset / block..end.div_ceil(block))
@@ -118,7 +117,9 @@ impl<'a> Patch<'a> {
         metadata: &Metadata,
         accessed: Time,
     ) -> Result<Record> {
-        let (size, block, path) = (self.checked(size)?, self.block_bytes(), self.path);
+        let size = self.checked(size)?;
+        let block = self.block_bytes();
+        let path = self.path;
         let written = self.inode.file().metadata().context("inspect", path)?.len();
         if written != size {
             self.inode.file().set_len(size).context("resize", path)?;

@@ -137,9 +137,13 @@ impl Source {
         };
         walk(&root, &mut |visit| differ.visit(&visit))?;
         differ.remove_until(None)?;
-        let (index, compared, read) = (differ.index, differ.output.compared, differ.output.read);
+        let index = differ.index;
+        let compared = differ.output.compared;
+        let read = differ.output.read;
         let digest = index.digest(hashing)?;
-        (self.index, self.digest, self.total) = (index, Some(digest), compared);
+        self.index = index;
+        self.digest = Some(digest);
+        self.total = compared;
         channel.send(&Message::End(digest))?;
         channel.flush()?;
         if let Round::Final(check) = round {
@@ -181,7 +185,9 @@ impl Source {
 }
 
 fn receive_index<S: Read + Write>(channel: &mut Channel<S>) -> Result<Index> {
-    let (mut index, mut blocks, mut budget) = (Index::default(), Blocks::new(), Budget::default());
+    let mut index = Index::default();
+    let mut blocks = Blocks::new();
+    let mut budget = Budget::default();
     loop {
         match channel.receive()? {
             Message::Blocks(more) => {
@@ -397,7 +403,8 @@ impl<S: Read + Write> FileDelta<'_, '_, S> {
     }
 
     fn chunk(&mut self, chunk: &Chunk<'_>) -> Result<()> {
-        let (first, block) = (chunk.offset / self.block_bytes, self.block_bytes as usize);
+        let first = chunk.offset / self.block_bytes;
+        let block = self.block_bytes as usize;
         self.holes_until(first)?;
         let mut changed: Vec<Range<usize>> = Vec::new();
         let mut add = |range: Range<usize>| match changed.last_mut() {
@@ -405,7 +412,8 @@ impl<S: Read + Write> FileDelta<'_, '_, S> {
             _ => changed.push(range),
         };
         for (at, (bytes, hash)) in chunk.bytes.chunks(block).zip(chunk.hashes).enumerate() {
-            let (number, start) = (first + at as u64, at * block);
+            let number = first + at as u64;
+            let start = at * block;
             let remote = self.remote_hash(number);
             if !chunk.is_sparse {
                 // Zeros are sent too, because applications write them to reserve disk space.

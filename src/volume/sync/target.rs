@@ -53,7 +53,8 @@ impl Target {
         stream: impl Read + Write,
         observer: Observer<'_>,
     ) -> Result<Summary> {
-        let (root, mut channel) = (Inode::root(root)?, Channel::new(stream));
+        let root = Inode::root(root)?;
+        let mut channel = Channel::new(stream);
         let Message::Begin { hashing, total } = channel.receive()? else {
             return Err(unexpected());
         };
@@ -135,10 +136,8 @@ impl<S: Read + Write> Receiver<'_, '_, S> {
     /// would harm the node's other tasks.
     fn check_space(&mut self, root: &Inode) -> Result<()> {
         let disk = rustix::fs::fstatvfs(root).context("inspect", TreePath::default())?;
-        let (free, total) = (
-            disk.f_bavail.saturating_mul(disk.f_frsize),
-            self.input.progress.total,
-        );
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        let total = self.input.progress.total;
         if total <= free {
             return Ok(());
         }
@@ -155,7 +154,8 @@ impl<S: Read + Write> Receiver<'_, '_, S> {
 
     /// Brings the index up to date with the disk, and returns its digest.
     fn scan(&mut self, root: &Inode) -> Result<Hash> {
-        let (channel, mut index) = (&mut self.input.channel, Index::default());
+        let channel = &mut self.input.channel;
+        let mut index = Index::default();
         walk(root, &mut |visit| {
             let record = match self.index.unchanged(&visit) {
                 Some(record) => record,

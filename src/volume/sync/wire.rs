@@ -114,9 +114,10 @@ impl<S: Read + Write> Channel<S> {
         encode(message, &mut self.outgoing)?;
         let length = (self.outgoing.len() - start - 4) as u32;
         self.outgoing[start..start + 4].copy_from_slice(&length.to_le_bytes());
-        match self.outgoing.len() >= BUFFER_BYTES {
-            true => self.flush(),
-            false => Ok(()),
+        if self.outgoing.len() >= BUFFER_BYTES {
+            self.flush()
+        } else {
+            Ok(())
         }
     }
 

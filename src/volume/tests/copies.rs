@@ -257,9 +257,12 @@ fn a_write_during_the_final_round_fails_it() {
     } = &mut transfer;
     let error = thread::scope(|scope| {
         scope.spawn(|| source.send(&pair.from, Round::Final(&mut || Ok(())), theirs));
-        let received = target.receive(&pair.to, ours, &mut |_| match pair.to.join("b").exists() {
-            true => fs::write(pair.from.join("a"), "too late"),
-            false => Ok(()),
+        let received = target.receive(&pair.to, ours, &mut |_| {
+            if pair.to.join("b").exists() {
+                fs::write(pair.from.join("a"), "too late")
+            } else {
+                Ok(())
+            }
         });
         received.unwrap_err()
     });
@@ -277,8 +280,10 @@ fn change(root: &Path, rng: &mut StdRng) -> io::Result<()> {
         let names = (0..rng.random_range(1..3)).map(|_| ["a", "b", "c"][rng.random_range(0..3)]);
         names.fold(root.to_owned(), |path, name| path.join(name))
     };
-    let (path, other) = (pick(), pick());
-    let (offset, length) = (rng.random_range(0..200_000), rng.random_range(1..70_000));
+    let path = pick();
+    let other = pick();
+    let offset = rng.random_range(0..200_000);
+    let length = rng.random_range(1..70_000);
     let open = || {
         File::options()
             .write(true)
@@ -311,7 +316,8 @@ fn random_changes_between_rounds_carry_over() {
     // tmpfs, because every round flushes the file system.
     let memory = tempfile::tempdir_in("/dev/shm").unwrap();
     for seed in 0..60 {
-        let (mut transfer, mut rng) = (Transfer::new(), StdRng::seed_from_u64(seed));
+        let mut transfer = Transfer::new();
+        let mut rng = StdRng::seed_from_u64(seed);
         transfer.pair.to = memory.path().join(seed.to_string());
         fs::create_dir(&transfer.pair.to).unwrap();
         for _ in 0..25 {
@@ -331,7 +337,8 @@ fn random_changes_between_rounds_carry_over() {
 #[test]
 fn live_rounds_succeed_while_the_tree_changes() {
     let mut transfer = Transfer::new();
-    let (root, stop) = (transfer.pair.from.clone(), AtomicBool::new(false));
+    let root = transfer.pair.from.clone();
+    let stop = AtomicBool::new(false);
     let rounds: Vec<_> = thread::scope(|scope| {
         scope.spawn(|| {
             let mut rng = StdRng::seed_from_u64(1);

@@ -15,7 +15,8 @@ fn owner_and_mode(path: &Path) -> (u32, u32, u32) {
 #[test]
 fn a_sub_path_follows_only_links_that_stay_in_the_volume() {
     let folder = tempfile::tempdir().unwrap();
-    let (root, outside) = (folder.path().join("volume"), folder.path().join("outside"));
+    let root = folder.path().join("volume");
+    let outside = folder.path().join("outside");
     fs::create_dir_all(root.join("a/b")).unwrap();
     fs::create_dir(&outside).unwrap();
     symlink("../a/b", root.join("a/inner")).unwrap();
@@ -51,7 +52,8 @@ fn missing_directories_are_created_like_the_root() {
 #[test]
 fn a_group_gets_access_to_everything_but_the_targets_of_links() {
     let folder = tempfile::tempdir().unwrap();
-    let (root, outside) = (folder.path().join("volume"), folder.path().join("outside"));
+    let root = folder.path().join("volume");
+    let outside = folder.path().join("outside");
     fs::create_dir_all(root.join("a")).unwrap();
     for file in [root.join("a/file"), outside.clone()] {
         fs::write(&file, "").unwrap();
@@ -73,7 +75,8 @@ fn a_group_gets_access_to_everything_but_the_targets_of_links() {
 #[test]
 fn a_mount_inside_the_volume_is_no_sub_path_and_keeps_its_group() {
     let folder = tempfile::tempdir().unwrap();
-    let (root, outside) = (folder.path().join("volume"), folder.path().join("outside"));
+    let root = folder.path().join("volume");
+    let outside = folder.path().join("outside");
     let mounted = root.join("mounted");
     fs::create_dir_all(&mounted).unwrap();
     fs::create_dir(&outside).unwrap();

@@ -162,7 +162,8 @@ fn list(root: &Path, name: &Path, inodes: &mut BTreeMap<u64, PathBuf>, lines: &m
 
 #[track_caller]
 pub(crate) fn assert_equal(expected: &Path, actual: &Path) {
-    let (expected, actual) = (listing(expected), listing(actual));
+    let expected = listing(expected);
+    let actual = listing(actual);
     for (expected, actual) in expected.iter().zip(&actual) {
         assert_eq!(expected, actual);
     }
@@ -183,7 +184,8 @@ pub(crate) struct Pair {
 impl Pair {
     pub(crate) fn new() -> Self {
         let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let (from, to) = (directory.path().join("from"), directory.path().join("to"));
+        let from = directory.path().join("from");
+        let to = directory.path().join("to");
         fs::create_dir(&from).unwrap();
         fs::create_dir(&to).unwrap();
         Self {

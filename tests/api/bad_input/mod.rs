@@ -10,10 +10,10 @@ use super::fake_control::FakeControl;
 use super::harness::{Answer, Recorded, Server, service};
 
 /// Asserts that the response has this status and that its message contains `says`.
-fn judge(asked: &str, answer: &Answer, status: u16, says: &str) {
-    let said = answer.message();
-    assert_eq!(answer.status.as_u16(), status, "{asked}\n{said}");
-    assert!(said.contains(says), "{asked}\n{said}");
+fn verify(asked: &str, answer: &Answer, status: u16, says: &str) {
+    let output = answer.message();
+    assert_eq!(answer.status.as_u16(), status, "{asked}\n{output}");
+    assert!(output.contains(says), "{asked}\n{output}");
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn bad_requests_about_everything_else_are_refused() {
                 &body,
             )
             .await;
-        judge(&format!("{method} {path}"), &answer, status, message);
+        verify(&format!("{method} {path}"), &answer, status, message);
         assert_eq!(answer.headers["api-version"], "1.53");
     }
     let after = server.control.state();
@@ -220,7 +220,7 @@ async fn joining_and_initialising_badly_is_refused() {
     ];
     for (path, body, status, message) in rows {
         let answer = server.post(path, &body).await;
-        judge(&format!("{path} {body}"), &answer, status, message);
+        verify(&format!("{path} {body}"), &answer, status, message);
     }
     assert_eq!(server.control.state().index(), 0);
 }

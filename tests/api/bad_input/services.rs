@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::judge;
+use super::verify;
 use crate::api::harness::{Server, service};
 
 /// A service with one thing changed.
@@ -331,7 +331,7 @@ async fn bad_services_are_refused_with_what_is_allowed() {
     ];
     for (body, status, message) in rows {
         let answer = server.ask("POST", "/services/create", &body).await;
-        judge(&body, &answer, status, message);
+        verify(&body, &answer, status, message);
     }
     assert_eq!(
         before.services().count(),

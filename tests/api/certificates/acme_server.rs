@@ -74,13 +74,15 @@ impl AcmeServer {
             lifetime: Duration::from_secs(3600),
             ..Shared::default()
         }));
-        let (directory, served) = (format!("{base}/directory"), shared.clone());
+        let directory = format!("{base}/directory");
+        let served = shared.clone();
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let Ok(stream) = tls.accept(stream).await else {
                     continue;
                 };
-                let (shared, base) = (served.clone(), base.clone());
+                let shared = served.clone();
+                let base = base.clone();
                 let service =
                     service_fn(move |request| handle(shared.clone(), base.clone(), request));
                 let _ = http1::Builder::new()
@@ -200,7 +202,8 @@ impl Shared {
                 self.refuses_order.take().map_or(Ok(()), Err)?;
                 self.orders += 1;
                 self.order = payload.clone();
-                (self.status, self.identifier) = ("pending", payload["identifiers"][0].clone());
+                self.status = "pending";
+                self.identifier = payload["identifiers"][0].clone();
             }
             "/authorization" => {
                 if self.status == "invalid" {

@@ -126,7 +126,8 @@ async fn failure(server: &Server) -> IssueFailure {
 
 #[tokio::test]
 async fn private_names_get_certificates_while_acme_waits_for_a_proxy() {
-    let (server, acme) = (Server::manager(), AcmeServer::start().await);
+    let server = Server::manager();
+    let acme = AcmeServer::start().await;
     upgrade(&server);
     use_directory(&server, &acme);
     add_route(&server, HOST, "acme").await;
@@ -151,7 +152,8 @@ async fn validation_waits_for_every_proxy_and_survives_rejected_nonces() {
     let challenge = eventually(|| server.control.state().route_challenge(HOST).cloned()).await;
     assert_eq!(challenge.token, TOKEN);
     assert!(challenge.answer.starts_with("t0ken."), "{challenge:?}");
-    let (index, requests) = (server.control.state().index(), acme.lock().requests);
+    let index = server.control.state().index();
+    let requests = acme.lock().requests;
 
     // Another certificate is issued in the meantime, so the order had the time to go on.
     add_route(&server, "a.localhost", "auto").await;
@@ -175,7 +177,8 @@ async fn a_new_leader_renews_with_the_same_account() {
     add_route(&old, HOST, "acme").await;
     let first = issued(&old, HOST).await;
     acme.lock().lifetime = Duration::from_secs(3600);
-    let (new, orders) = (manager(&acme), acme.lock().orders);
+    let new = manager(&acme);
+    let orders = acme.lock().orders;
     new.control.take_over(&old.control);
     old.stop().await;
     set_routing(&new, |routing| {
@@ -253,7 +256,8 @@ async fn a_failed_validation_is_reported_with_its_reason() {
 
 #[tokio::test]
 async fn a_rate_limit_is_respected_until_the_directory_changes() {
-    let (limited, other) = (AcmeServer::start().await, AcmeServer::start().await);
+    let limited = AcmeServer::start().await;
+    let other = AcmeServer::start().await;
     limited.lock().refuses_order = Some("rateLimited");
     let server = manager(&limited);
     let start = server.control.now();

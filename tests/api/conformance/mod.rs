@@ -117,7 +117,8 @@ async fn defaults_are_inserted_where_an_engine_inserts_them() {
             version,
         );
         for key in ["UpdateConfig", "RollbackConfig", "Mode", "EndpointSpec"] {
-            let (got, wanted) = (&mut got["Spec"][key], &mut wanted["Spec"][key]);
+            let got = &mut got["Spec"][key];
+            let wanted = &mut wanted["Spec"][key];
             assert_same(got, wanted, &format!("{version} {key}"));
         }
         let keys =
@@ -136,8 +137,10 @@ async fn tasks_match_the_engine_format() {
         let recorded = Recorded::load(version);
         let server = Server::start(FakeControl::manager(&recorded), EngineAddress::Fake);
         recorded_services(&server, &recorded).await;
-        let (control, node) = (&server.control, recorded.node);
-        let (web, hostp) = (service_id(&server, "web"), service_id(&server, "hostp"));
+        let control = &server.control;
+        let node = recorded.node;
+        let web = service_id(&server, "web");
+        let hostp = service_id(&server, "hostp");
         let running = DesiredState::Running;
         control.task(web, Slot::Replica(1), node, running, TaskState::Running);
         control.task(
@@ -217,7 +220,8 @@ async fn nodes_networks_secrets_and_configs_match_the_engine_format() {
                     .unwrap()
                     .clone()
             };
-            let (mut got, mut wanted) = (of(&got), of(&list));
+            let mut got = of(&got);
+            let mut wanted = of(&list);
             if name == "ingress" {
                 // swarmr's ingress network also accepts IPv6 clients.
                 wanted["EnableIPv6"] = json!(true);

@@ -8,7 +8,7 @@ use swarmr::state::task::{Slot, TaskState};
 use tokio::time::timeout;
 
 use super::{Cluster, THERE};
-use crate::api::harness::{PATIENCE, Recorded, send};
+use crate::api::harness::{Recorded, WAIT_LIMIT, send};
 
 const QUERY: &str = "stdout=1&stderr=1&timestamps=1&details=1";
 
@@ -26,7 +26,8 @@ fn texts(body: &Bytes) -> Vec<String> {
 #[tokio::test]
 async fn logs_of_all_nodes_are_one_in_the_order_of_their_times() {
     let cluster = Cluster::start().await;
-    let (server, path) = (&cluster.server, format!("/services/web/logs?{QUERY}"));
+    let server = &cluster.server;
+    let path = format!("/services/web/logs?{QUERY}");
     cluster.here.set_log(&[
         "2026-11-23T00:00:01.000000000Z a",
         "2026-11-23T00:00:04.000000000Z d",
@@ -79,19 +80,19 @@ async fn a_followed_log_takes_in_tasks_that_come_later() {
         .unwrap();
     let body = send(&server.socket, request).await.into_body();
     let mut pieces = std::pin::pin!(body.into_data_stream());
-    let mut said = String::new();
+    let mut output = String::new();
     let mut until = async |wanted: &str| {
         let read = async {
-            while !said.contains(wanted) {
+            while !output.contains(wanted) {
                 let piece = pieces
                     .next()
                     .await
                     .expect("the stream is still open")
                     .unwrap();
-                said.push_str(&String::from_utf8_lossy(&piece));
+                output.push_str(&String::from_utf8_lossy(&piece));
             }
         };
-        timeout(PATIENCE, read).await.unwrap();
+        timeout(WAIT_LIMIT, read).await.unwrap();
     };
     until("here\n").await;
     until(&format!("the log of web.2.{} is missing", cluster.theirs)).await;

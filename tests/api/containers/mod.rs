@@ -20,7 +20,7 @@ use tokio_util::task::TaskTracker;
 
 use super::fake_control::FakeControl;
 use super::fake_engine::FakeEngine;
-use super::harness::{PATIENCE, Recorded, Server, send};
+use super::harness::{Recorded, Server, WAIT_LIMIT, send};
 
 const THERE: NodeId = NodeId::from_bits(77);
 /// A container that does not belong to a task.
@@ -38,7 +38,8 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) async fn start() -> Self {
         let recorded = Recorded::load("api-1.41");
-        let (here, there) = (FakeEngine::start().await, FakeEngine::start().await);
+        let here = FakeEngine::start().await;
+        let there = FakeEngine::start().await;
         let server = Server::start(FakeControl::manager(&recorded), here.address());
         server.control.add_worker(THERE, "eco2");
         let proxy = EngineProxy::new(
@@ -88,7 +89,8 @@ fn container(task: TaskId) -> String {
 #[tokio::test]
 async fn a_list_has_the_containers_of_every_node() {
     let cluster = Cluster::start().await;
-    let (ours, theirs) = (container(cluster.ours), container(cluster.theirs));
+    let ours = container(cluster.ours);
+    let theirs = container(cluster.theirs);
     // The fake engine filters nothing.
     let all = [ours.as_str(), theirs.as_str(), PRIVATE];
     assert_eq!(
@@ -184,11 +186,11 @@ async fn a_command_runs_in_a_container_on_another_node() {
     let conversation = async {
         stream.write_all(b"hello").await.unwrap();
         stream.shutdown().await.unwrap();
-        let mut said = String::new();
-        stream.read_to_string(&mut said).await.unwrap();
-        assert_eq!(said, "hellogot 5 bytes");
+        let mut output = String::new();
+        stream.read_to_string(&mut output).await.unwrap();
+        assert_eq!(output, "hellogot 5 bytes");
     };
-    timeout(PATIENCE, conversation).await.unwrap();
+    timeout(WAIT_LIMIT, conversation).await.unwrap();
     let here = cluster.here.asked();
     assert!(!here.iter().any(|line| line.contains("exec")), "{here:?}");
 }
@@ -219,14 +221,14 @@ async fn a_request_becomes_a_connection_to_a_port_of_a_container_on_another_node
         let conversation = async {
             client.write_all(b"question").await.unwrap();
             client.shutdown().await.unwrap();
-            let mut heard = String::new();
-            application.read_to_string(&mut heard).await.unwrap();
+            let mut received = String::new();
+            application.read_to_string(&mut received).await.unwrap();
             application.write_all(b"answer").await.unwrap();
             drop(application);
-            client.read_to_string(&mut heard).await.unwrap();
-            assert_eq!(heard, "questionanswer");
+            client.read_to_string(&mut received).await.unwrap();
+            assert_eq!(received, "questionanswer");
         };
-        timeout(PATIENCE, conversation).await.unwrap();
+        timeout(WAIT_LIMIT, conversation).await.unwrap();
     }
     drop(listener);
     let theirs = container(cluster.theirs);
@@ -287,7 +289,7 @@ async fn a_node_lets_others_use_the_containers_of_tasks_only() {
             .uri(path)
             .header("host", "docker");
         let request = request.body(Full::<Bytes>::default()).unwrap();
-        let response = timeout(PATIENCE, sender.send_request(request))
+        let response = timeout(WAIT_LIMIT, sender.send_request(request))
             .await
             .unwrap();
         response.unwrap().status().as_u16()

@@ -250,10 +250,10 @@ async fn refusals_reach_the_user() {
         ] {
             let (success, stdout, stderr) = docker.try_run(arguments).await;
             assert!(!success, "{arguments:?}\n{stdout}{stderr}");
-            let said = format!("{stdout}{stderr}");
+            let output = format!("{stdout}{stderr}");
             assert!(
-                said.contains(message),
-                "{} {arguments:?}\n{said}",
+                output.contains(message),
+                "{} {arguments:?}\n{output}",
                 client.display()
             );
         }
@@ -265,10 +265,10 @@ async fn a_cluster_is_made_and_left_by_the_docker_cli() {
     for client in clients() {
         let server = Server::start(FakeControl::outside(), swarmr::api::EngineAddress::Fake);
         let docker = Docker::new(&client, &server);
-        let said = docker
+        let output = docker
             .run(&["swarm", "init", "--advertise-addr", "10.99.0.1"])
             .await;
-        assert!(said.contains("is now a manager"), "{said}");
+        assert!(output.contains("is now a manager"), "{output}");
         assert_eq!(server.control.state().nodes().count(), 1);
         docker.run(&["swarm", "leave", "--force"]).await;
         let (success, _, stderr) = docker.try_run(&["node", "ls"]).await;

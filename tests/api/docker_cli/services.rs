@@ -4,7 +4,7 @@ use swarmr::state::task::{Slot, TaskState};
 use tokio::time::timeout;
 
 use super::{Docker, clients};
-use crate::api::harness::{PATIENCE, Recorded, Server, eventually};
+use crate::api::harness::{Recorded, Server, WAIT_LIMIT, eventually};
 
 #[tokio::test]
 async fn services_are_made_shown_scaled_and_removed() {
@@ -155,9 +155,9 @@ async fn a_client_that_waits_sees_its_service_converge() {
             "1s",
             "nginx",
         ];
-        let said = docker.run(&arguments).await;
-        assert!(said.contains("onverged"), "{said}");
-        timeout(PATIENCE, planning).await.unwrap().unwrap();
+        let output = docker.run(&arguments).await;
+        assert!(output.contains("onverged"), "{output}");
+        timeout(WAIT_LIMIT, planning).await.unwrap().unwrap();
     }
 }
 

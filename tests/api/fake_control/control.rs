@@ -204,9 +204,10 @@ impl Control for FakeControl {
             self.apply(concurrent);
         }
         let reply = self.try_apply(op, origin);
-        match self.faults.answers_lost.load(Ordering::Relaxed) {
-            true => Err(lost()),
-            false => Ok(reply),
+        if self.faults.answers_lost.load(Ordering::Relaxed) {
+            Err(lost())
+        } else {
+            Ok(reply)
         }
     }
 

@@ -136,8 +136,8 @@ impl FakeControl {
         };
     }
 
-    pub(crate) fn set_standing(&self, standing: LocalNodeState) {
-        *lock(&self.standing) = standing;
+    pub(crate) fn set_standing(&self, node_state: LocalNodeState) {
+        *lock(&self.standing) = node_state;
     }
 
     pub(crate) fn set_consensus(&self, consensus: Consensus) {

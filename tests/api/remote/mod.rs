@@ -20,13 +20,13 @@ use tokio::time::timeout;
 
 use super::fake_control::FakeControl;
 use super::fake_engine::FakeEngine;
-use super::harness::{PATIENCE, Recorded, Server};
+use super::harness::{Recorded, Server, WAIT_LIMIT};
 
 const HOST: &str = "127.0.0.1";
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// A manager that also listens on TCP.
-pub(crate) struct Elsewhere {
+pub(crate) struct RemoteManager {
     pub(crate) server: Server,
     pub(crate) port: u16,
     ca: Ca,
@@ -34,7 +34,7 @@ pub(crate) struct Elsewhere {
     recorded: Recorded,
 }
 
-impl Elsewhere {
+impl RemoteManager {
     pub(crate) async fn start() -> Self {
         let recorded = Recorded::load("api-1.41");
         let ca = Ca::create(&recorded.cluster.to_string(), SystemTime::now()).unwrap();
@@ -67,7 +67,7 @@ impl Elsewhere {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(PATIENCE, listens).await.unwrap();
+        timeout(WAIT_LIMIT, listens).await.unwrap();
         Self {
             server,
             port,
@@ -129,19 +129,17 @@ fn refused<T>(answer: Result<T, ClientError>) -> (u16, String) {
 
 #[tokio::test]
 async fn removed_client_is_locked_out_at_once() {
-    let elsewhere = Elsewhere::start().await;
-    let (client, other) = (
-        elsewhere.client("viewer").await,
-        elsewhere.client("admin").await,
-    );
+    let remote = RemoteManager::start().await;
+    let client = remote.client("viewer").await;
+    let other = remote.client("admin").await;
     let mut events = client.stream("/events").await.unwrap();
-    let removed = elsewhere
+    let removed = remote
         .server
         .ask("DELETE", "/swarmr/v1/clients/the-viewer", "");
     removed.await.expect(204);
     // Open streams are closed, and new requests are rejected.
     let end = async { while let Ok(Some(_)) = events.next().await {} };
-    timeout(PATIENCE, end).await.unwrap();
+    timeout(WAIT_LIMIT, end).await.unwrap();
     let (status, message) = refused(client.ping().await);
     assert_eq!(status, 403, "{message}");
     assert!(message.contains("no longer valid"), "{message}");
@@ -150,12 +148,12 @@ async fn removed_client_is_locked_out_at_once() {
 
 #[tokio::test]
 async fn unknown_clients_are_rejected() {
-    let elsewhere = Elsewhere::start().await;
+    let remote = RemoteManager::start().await;
     let now = SystemTime::now();
-    let cluster = elsewhere.recorded.cluster.to_string();
-    let root = elsewhere.ca.root_pem();
+    let cluster = remote.recorded.cluster.to_string();
+    let root = remote.ca.root_pem();
 
-    let mut plain = TcpStream::connect((HOST, elsewhere.port)).await.unwrap();
+    let mut plain = TcpStream::connect((HOST, remote.port)).await.unwrap();
     plain
         .write_all(b"GET /_ping HTTP/1.1\r\nHost: a\r\n\r\n")
         .await
@@ -163,7 +161,7 @@ async fn unknown_clients_are_rejected() {
     let mut answer = Vec::new();
     // The connection is reset or closed, with at most a TLS alert.
     drop(
-        timeout(PATIENCE, plain.read_to_end(&mut answer))
+        timeout(WAIT_LIMIT, plain.read_to_end(&mut answer))
             .await
             .unwrap(),
     );
@@ -173,12 +171,12 @@ async fn unknown_clients_are_rejected() {
     let foreign = foreign
         .issue_client("a", &cluster, now, now + HOUR)
         .unwrap();
-    let expired = elsewhere
+    let expired = remote
         .ca
         .issue_client("a", &cluster, now - 3 * HOUR, now - HOUR)
         .unwrap();
     for issued in [&foreign, &expired] {
-        let client = elsewhere.with(root, &issued.certificate_pem, &issued.key_pem);
+        let client = remote.with(root, &issued.certificate_pem, &issued.key_pem);
         let error = client.ping().await.unwrap_err();
         assert!(matches!(error, ClientError::Broken { .. }), "{error:?}");
     }
@@ -186,10 +184,10 @@ async fn unknown_clients_are_rejected() {
     // A certificate from the cluster's CA that is not a client's.
     let key = NodeKey::generate().unwrap();
     let csr = key.csr().unwrap();
-    let node = elsewhere
+    let node = remote
         .ca
         .issue(&csr, "n1", Role::Manager, &cluster, HOUR, now)
         .unwrap();
-    let (status, _) = refused(elsewhere.with(root, &node, &key.to_pem()).ping().await);
+    let (status, _) = refused(remote.with(root, &node, &key.to_pem()).ping().await);
     assert_eq!(status, 403);
 }

@@ -12,24 +12,26 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::roles::{OK, ask};
-use super::{Elsewhere, container};
+use super::{RemoteManager, container};
 use crate::api::fake_engine::FakeEngine;
 
 const THERE: NodeId = NodeId::from_bits(77);
 
 /// Two nodes, and the namespaces `team`, `lab` and `other`.
 struct Cluster {
-    here: Elsewhere,
+    here: RemoteManager,
     there: FakeEngine,
 }
 
 impl Cluster {
     async fn start() -> Self {
-        let (here, there) = (Elsewhere::start().await, FakeEngine::start().await);
+        let here = RemoteManager::start().await;
+        let there = FakeEngine::start().await;
         let control = &here.server.control;
         control.raise_level();
         control.add_worker(THERE, "eco2");
-        let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let shutdown = CancellationToken::new();
         let proxy = EngineProxy::new(there.address(), here.recorded.cluster, tasks, shutdown);
         control.set_proxy(THERE, Some(proxy));
         for name in ["team", "lab", "other"] {
@@ -86,15 +88,14 @@ async fn only_the_containers_of_own_tasks_exist() {
         cluster.service("other_web").await,
         cluster.service("web").await,
     ];
-    let (own, viewed) = (
-        cluster.service("team_web").await,
-        cluster.service("lab_web").await,
-    );
+    let own = cluster.service("team_web").await;
+    let viewed = cluster.service("lab_web").await;
     // A container that only claims to belong to a task, as one from a committed image does.
     let impostor = "abcd".repeat(16);
     let engine = &cluster.here.engine;
     engine.add_container(&impostor, 1, &cluster.labels(own[0]));
-    let (client, exec) = (cluster.client().await, json!({"Cmd": ["sh"]}));
+    let client = cluster.client().await;
+    let exec = json!({"Cmd": ["sh"]});
 
     let mut visible: Vec<String> = own.into_iter().chain(viewed).map(container).collect();
     visible.sort();
@@ -148,7 +149,8 @@ async fn only_the_containers_of_own_tasks_exist() {
 async fn own_execs_are_reached_and_the_rest_of_the_engine_is_not() {
     let cluster = Cluster::start().await;
     let id = container(cluster.service("team_web").await[0]);
-    let (client, body) = (cluster.client().await, json!({}));
+    let client = cluster.client().await;
+    let body = json!({});
     for exec in ["e".to_owned(), format!("e.{THERE}")] {
         let path = format!("/exec/{exec}/json");
         assert_eq!(ask(&client, "GET", &path, &body).await.0, OK);

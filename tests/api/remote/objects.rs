@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 use swarmr::state::Op;
 use swarmr::state::command::ServiceChange;
 
-use super::Elsewhere;
+use super::RemoteManager;
 use super::roles::{OK, ask};
 
 const ROLES: [&str; 3] = ["viewer", "operator", "admin"];
 const LOGS: &str = "tcp://logs.example:514";
 
-async fn start() -> Elsewhere {
-    let cluster = Elsewhere::start().await;
+async fn start() -> RemoteManager {
+    let cluster = RemoteManager::start().await;
     cluster.server.control.raise_level();
     cluster
 }
@@ -41,13 +41,13 @@ fn service(name: &str, kind: &str) -> Value {
     spec
 }
 
-fn version(cluster: &Elsewhere, name: &str) -> u64 {
+fn version(cluster: &RemoteManager, name: &str) -> u64 {
     let state = cluster.server.control.state();
     state.find_service(name).unwrap().meta.version
 }
 
 /// Returns an admin's update of a service to a spec of this kind.
-fn update(cluster: &Elsewhere, name: &str, kind: &str) -> Op {
+fn update(cluster: &RemoteManager, name: &str, kind: &str) -> Op {
     let spec = serde_json::from_value(service(name, kind)).unwrap();
     Op::UpdateService {
         id: cluster
@@ -63,7 +63,7 @@ fn update(cluster: &Elsewhere, name: &str, kind: &str) -> Op {
     }
 }
 
-async fn allow_logs(cluster: &Elsewhere) {
+async fn allow_logs(cluster: &RemoteManager) {
     let swarm = cluster.server.get("/swarm").await.expect(200).json();
     let mut spec = swarm["Spec"].clone();
     spec["Swarmr"]["OperatorLogDestinations"] = json!([LOGS]);
@@ -278,7 +278,8 @@ async fn only_admins_change_what_selects_managers_or_remove_node_local_networks(
 #[tokio::test]
 async fn a_lagging_manager_authorizes_against_the_current_state() {
     let cluster = start().await;
-    let (control, operator) = (&cluster.server.control, cluster.client("operator").await);
+    let control = &cluster.server.control;
+    let operator = cluster.client("operator").await;
     let container = cluster.service(&service("web", "plain")).await;
     *control.faults.stale_state.lock().unwrap() = Some(control.state());
     control.apply(update(&cluster, "web", "privileged"));
@@ -294,7 +295,8 @@ async fn a_lagging_manager_authorizes_against_the_current_state() {
 #[tokio::test]
 async fn an_operation_is_authorized_again_after_a_concurrent_update() {
     let cluster = start().await;
-    let (control, operator) = (&cluster.server.control, cluster.client("operator").await);
+    let control = &cluster.server.control;
+    let operator = cluster.client("operator").await;
     for (kind, expected) in [("allowed-mount", OK), ("privileged", 403)] {
         cluster.service(&service(kind, "plain")).await;
         *control.faults.concurrent_write.lock().unwrap() = Some(update(&cluster, kind, kind));
@@ -308,8 +310,9 @@ async fn an_operation_is_authorized_again_after_a_concurrent_update() {
 #[tokio::test]
 async fn an_update_cannot_name_the_version_of_a_later_write() {
     // Below format level 3, the version is the only condition.
-    let cluster = Elsewhere::start().await;
-    let (control, operator) = (&cluster.server.control, cluster.client("operator").await);
+    let cluster = RemoteManager::start().await;
+    let control = &cluster.server.control;
+    let operator = cluster.client("operator").await;
     cluster.service(&service("web", "plain")).await;
     *control.faults.concurrent_write.lock().unwrap() = Some(update(&cluster, "web", "privileged"));
     let path = format!(

@@ -14,9 +14,9 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::{Elsewhere, HOST, container, refused};
+use super::{HOST, RemoteManager, container, refused};
 use crate::api::fake_engine::FakeEngine;
-use crate::api::harness::PATIENCE;
+use crate::api::harness::WAIT_LIMIT;
 
 const THERE: NodeId = NodeId::from_bits(77);
 
@@ -34,19 +34,19 @@ pub(super) async fn ask(client: &Client, method: &str, path: &str, body: &Value)
 
 #[tokio::test]
 async fn each_role_may_do_what_it_is_for() {
-    let elsewhere = Elsewhere::start().await;
-    elsewhere.server.control.raise_level();
+    let remote = RemoteManager::start().await;
+    remote.server.control.raise_level();
     let service = |name: &str, own: Value| json!({"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": "a"}}, "Swarmr": own});
-    let plain = elsewhere.service(&service("plain", json!({}))).await;
+    let plain = remote.service(&service("plain", json!({}))).await;
     let root = json!({"HostConfig": {"Privileged": true}});
-    let privileged = elsewhere.service(&service("root", root.clone())).await;
-    elsewhere.engine.add_container("abcd", 1, &json!({}));
+    let privileged = remote.service(&service("root", root.clone())).await;
+    remote.engine.add_container("abcd", 1, &json!({}));
     let version = |name: &str| {
-        let state = elsewhere.server.control.state();
+        let state = remote.server.control.state();
         state.find_service(name).unwrap().meta.version
     };
     let exec = json!({"Cmd": ["sh"]});
-    let node = format!("/nodes/{}/update?version=0", elsewhere.recorded.node);
+    let node = format!("/nodes/{}/update?version=0", remote.recorded.node);
     let demoted = json!({"Role": "worker", "Availability": "active"});
     let nothing = Value::Null;
     // The statuses for a viewer, an operator and an admin, in that order and on one cluster. The fake
@@ -237,7 +237,7 @@ async fn each_role_may_do_what_it_is_for() {
     ];
     let mut mismatches = Vec::new();
     for (rank, role) in ["viewer", "operator", "admin"].into_iter().enumerate() {
-        let client = elsewhere.client(role).await;
+        let client = remote.client(role).await;
         for (method, path, body, statuses) in &requests {
             let (status, message) = ask(&client, method, path, body).await;
             let expected = statuses[rank];
@@ -255,9 +255,9 @@ async fn each_role_may_do_what_it_is_for() {
 
 #[tokio::test]
 async fn every_request_requires_the_role_in_the_table() {
-    let elsewhere = Elsewhere::start().await;
+    let remote = RemoteManager::start().await;
     for role in [ClientRole::Viewer, ClientRole::Operator] {
-        let client = elsewhere.client(&role.to_string()).await;
+        let client = remote.client(&role.to_string()).await;
         for (method, path, least, _) in access::rules().filter(|rule| rule.2 > role) {
             let path = path.replace("{..}", "a/b").replace("{}", "a");
             let (status, message) = match *method {
@@ -277,11 +277,11 @@ async fn every_request_requires_the_role_in_the_table() {
 
 #[tokio::test]
 async fn only_admins_prune_the_networks_of_a_nodes_engine() {
-    let elsewhere = Elsewhere::start().await;
+    let remote = RemoteManager::start().await;
     for (role, removes) in [("operator", false), ("admin", true)] {
-        let client = elsewhere.client(role).await;
+        let client = remote.client(role).await;
         client.post_empty("/networks/prune").await.unwrap();
-        let asked = elsewhere.engine.asked();
+        let asked = remote.engine.asked();
         let removed = asked.iter().any(|line| line.starts_with("DELETE"));
         assert_eq!(removed, removes, "{role}: {asked:?}");
     }
@@ -289,12 +289,10 @@ async fn only_admins_prune_the_networks_of_a_nodes_engine() {
 
 #[tokio::test]
 async fn audit_log_records_allowed_and_denied_requests() {
-    let elsewhere = Elsewhere::start().await;
-    let (viewer, operator, admin) = (
-        elsewhere.client("viewer").await,
-        elsewhere.client("operator").await,
-        elsewhere.client("admin").await,
-    );
+    let remote = RemoteManager::start().await;
+    let viewer = remote.client("viewer").await;
+    let operator = remote.client("operator").await;
+    let admin = remote.client("admin").await;
     let network = json!({"Name": "made", "Driver": "overlay"});
     operator
         .post_bytes("/networks/create", &network)
@@ -316,7 +314,7 @@ async fn audit_log_records_allowed_and_denied_requests() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let records = timeout(PATIENCE, trail).await.unwrap();
+    let records = timeout(WAIT_LIMIT, trail).await.unwrap();
     let by = |name: &str| {
         let mut records = records.iter();
         records.find(|record| record["By"] == name).unwrap().clone()
@@ -341,9 +339,10 @@ async fn audit_log_records_allowed_and_denied_requests() {
 
 #[tokio::test]
 async fn privileged_containers_are_not_reachable_through_other_nodes_or_files() {
-    let elsewhere = Elsewhere::start().await;
-    let (server, cluster) = (&elsewhere.server, elsewhere.recorded.cluster);
-    let operator = elsewhere.client("operator").await;
+    let remote = RemoteManager::start().await;
+    let server = &remote.server;
+    let cluster = remote.recorded.cluster;
+    let operator = remote.client("operator").await;
     server.control.add_worker(THERE, "eco2");
     for (name, privileged, status) in [("plain", false, OK), ("root", true, 403)] {
         let config = json!({"Name": format!("{name}-script"), "Data": "YQ=="});
@@ -365,7 +364,8 @@ async fn privileged_containers_are_not_reachable_through_other_nodes_or_files() 
         let engine = FakeEngine::start().await;
         let labels = json!({"com.docker.swarm.task.id": task.to_string(), "io.swarmr.cluster": cluster.to_string()});
         engine.add_container(&container(task), 1, &labels);
-        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let stop = CancellationToken::new();
         let proxy = EngineProxy::new(engine.address(), cluster, tasks, stop);
         server.control.set_proxy(THERE, Some(proxy));
         let exec = format!("/containers/{}/exec", container(task));
@@ -373,10 +373,10 @@ async fn privileged_containers_are_not_reachable_through_other_nodes_or_files() 
         assert_eq!(made.0, status, "{name}: {}", made.1);
         // Another user's exec, whose ID a client can read.
         let resize = format!("/exec/e.{THERE}/resize?h=1&w=1");
-        let (resized, said) = refused(operator.post_empty(&resize).await);
+        let (resized, output) = refused(operator.post_empty(&resize).await);
         // The fake engine does not implement resizing.
         let expected = if privileged { 403 } else { 404 };
-        assert_eq!(resized, expected, "{name}: {said}");
+        assert_eq!(resized, expected, "{name}: {output}");
 
         let version = server
             .control
@@ -387,16 +387,16 @@ async fn privileged_containers_are_not_reachable_through_other_nodes_or_files() 
             .version;
         let renew = format!("/swarmr/v1/configs/{name}-script/renew?version={version}");
         let other = json!({"Name": format!("{name}-script"), "Data": "Yg=="});
-        let (renewed, said) = refused(operator.post_bytes(&renew, &other).await);
-        assert_eq!(renewed, status, "{name}: {said}");
+        let (renewed, output) = refused(operator.post_bytes(&renew, &other).await);
+        assert_eq!(renewed, status, "{name}: {output}");
     }
 }
 
 #[tokio::test]
 async fn only_admins_see_join_tokens() {
-    let elsewhere = Elsewhere::start().await;
+    let remote = RemoteManager::start().await;
     for (role, sees) in [("viewer", false), ("operator", false), ("admin", true)] {
-        let swarm: Value = elsewhere.client(role).await.get("/swarm").await.unwrap();
+        let swarm: Value = remote.client(role).await.get("/swarm").await.unwrap();
         assert_eq!(swarm.get("JoinTokens").is_some(), sees, "{role}");
     }
 }

@@ -78,7 +78,8 @@ impl<'a> Run<'a> {
                 api.post("/networks/create", &network)?;
             }
         }
-        let (term, versions) = (metric(&self.api()?, TERM)?, self.worker_versions()?);
+        let term = metric(&self.api()?, TERM)?;
+        let versions = self.worker_versions()?;
         let seconds = self.phase("start", Self::start_tasks)?;
         let tasks = self.services() * REPLICAS;
         self.record("start_rate", "tasks/s", tasks as f64 / seconds);
@@ -86,11 +87,13 @@ impl<'a> Run<'a> {
         self.steady()?;
 
         let leader = self.leader()?;
-        let (leader_id, last_term) = (node_id(leader)?, metric(&leader.api(), TERM)?);
+        let leader_id = node_id(leader)?;
+        let last_term = metric(&leader.api(), TERM)?;
         leader.kill()?;
         self.phase("failover", |run| run.find_sessions(last_term + 1))?;
         // The new leader has judged every node by the time that it gives up on the old one.
-        let (api, path) = (self.api()?, format!("/nodes/{leader_id}"));
+        let api = self.api()?;
+        let path = format!("/nodes/{leader_id}");
         wait_for(MANAGER_POLL, || {
             Ok(api.get(&path)?["Status"]["State"] == "down")
         })?;
@@ -119,9 +122,11 @@ impl<'a> Run<'a> {
 
     /// Records the duration of `work`, which it returns, and the managers' CPU time.
     fn phase(&mut self, name: &str, work: impl FnOnce(&Self) -> Result<()>) -> Result<f64> {
-        let (begun, cpu) = (Instant::now(), self.cpu_seconds()?);
+        let begun = Instant::now();
+        let cpu = self.cpu_seconds()?;
         work(self).with_context(|| format!("phase {name}"))?;
-        let (seconds, cpu) = (begun.elapsed().as_secs_f64(), self.cpu_seconds()? - cpu);
+        let seconds = begun.elapsed().as_secs_f64();
+        let cpu = self.cpu_seconds()? - cpu;
         self.record(name, "s", seconds);
         self.record(&format!("{name}_cpu"), "s", cpu);
         eprintln!("  agents so far: {}", self.agents.totals());
@@ -157,7 +162,9 @@ impl<'a> Run<'a> {
 
     fn steady(&mut self) -> Result<()> {
         let leader = self.leader()?;
-        let (begun, all, own) = (Instant::now(), self.cpu_seconds()?, cpu_seconds(leader)?);
+        let begun = Instant::now();
+        let all = self.cpu_seconds()?;
+        let own = cpu_seconds(leader)?;
         sleep(STEADY);
         let percent = |seconds: f64| 100.0 * seconds / begun.elapsed().as_secs_f64();
         self.record(

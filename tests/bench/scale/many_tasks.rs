@@ -25,15 +25,14 @@ struct Cost {
 
 /// Runs all phases on a new cluster of `factor` times the configured size.
 pub(crate) fn measure(options: &Options, factor: u32) -> Result<Vec<Row>> {
-    let (services, tasks) = (
-        options.services * factor as usize,
-        options.tasks * factor as usize,
-    );
+    let services = options.services * factor as usize;
+    let tasks = options.tasks * factor as usize;
     // A poll costs the manager time in proportion to the cluster, so larger ones are polled less.
     let poll = Duration::from_millis(300) * factor;
     let local = Local::new(&options.swarmr, 2)?;
     local.form(1)?;
-    let (manager, spare) = (&local[0], &local[1]);
+    let manager = &local[0];
+    let spare = &local[1];
     let spare_id = node_id(spare)?;
     for id in [&node_id(manager)?, &spare_id] {
         manager

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::json;
 
 use super::super::look::{agreed, cluster, run};
-use super::super::refusal::{command, judge_all, request};
+use super::super::refusal::{command, request, verify_all};
 
 #[test]
 fn unusable_backup_is_explained() {
@@ -14,7 +14,8 @@ fn unusable_backup_is_explained() {
     let node = &local[0];
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
-    let (file, key) = (path("backup"), path("key"));
+    let file = path("backup");
+    let key = path("key");
     fs::write(&key, run(node, "backup key")).unwrap();
     run(node, &format!("backup create --key-file {key} {file}"));
     let before = agreed(node).unwrap();
@@ -38,22 +39,22 @@ fn unusable_backup_is_explained() {
         ),
         ("nothing", b"", &["not a swarmr backup"]),
     ];
-    judge_all(files.iter().map(|(what, bytes, says)| {
+    verify_all(files.iter().map(|(what, bytes, says)| {
         let bad = path("bad");
         fs::write(&bad, bytes)?;
         let words = format!("backup verify --key-file {key} {bad}");
-        let judged = command(&words, 1, says).judge(node);
+        let judged = command(&words, 1, says).verify(node);
         judged.map_err(|error| error.context(*what))
     }))
     .unwrap();
     let no_key = format!("backup verify --key-file {file}.txt {file}");
     fs::write(format!("{file}.txt"), "let me in").unwrap();
     let says = ["key file", "backup.txt", "SWMBAK-1-", "43 characters"];
-    command(&no_key, 2, &says).judge(node).unwrap();
+    command(&no_key, 2, &says).verify(node).unwrap();
     let check = "/swarmr/v1/backup/check";
     let says = ["x-swarmr-backup-key", "SWMBAK-1-"];
     let without = request("POST", check, json!("SWARMR BACKUP"), 400, &says);
-    without.judge(node).unwrap();
+    without.verify(node).unwrap();
     assert_eq!(agreed(node).unwrap(), before);
 }
 
@@ -72,9 +73,9 @@ fn a_backup_that_does_not_fit_leaves_no_half_of_a_file() {
         .env("SWARMR_SOCKET", node.socket())
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    let named = said.contains(&file.display().to_string());
-    assert!(named && said.contains("File too large"), "{said}");
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{text}");
+    let named = text.contains(&file.display().to_string());
+    assert!(named && text.contains("File too large"), "{text}");
     assert!(!file.exists());
 }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::super::look::{agreed, cluster};
-use super::super::refusal::{BadCommand, command, judge_all};
+use super::super::refusal::{BadCommand, command, verify_all};
 use super::furnish;
 
 #[test]
@@ -199,7 +199,7 @@ fn invalid_service_commands_are_explained() {
         command("service paint web", 2, &["paint"]),
         command("service ls --colour", 2, &["--colour"]),
     ];
-    judge_all(table.iter().map(|bad| bad.judge(node))).unwrap();
+    verify_all(table.iter().map(|bad| bad.verify(node))).unwrap();
     assert_eq!(agreed(node).unwrap(), before);
 }
 
@@ -214,7 +214,8 @@ fn other_invalid_commands_are_explained() {
         fs::write(&path, content).unwrap();
         path.display().to_string()
     };
-    let (good, empty) = (file("good", b"x"), file("empty", b""));
+    let good = file("good", b"x");
+    let empty = file("empty", b"");
     let big = file("big", &vec![b'x'; 1_024_001]);
     let before = agreed(node).unwrap();
     let table: &[BadCommand] = &[
@@ -295,6 +296,6 @@ fn other_invalid_commands_are_explained() {
         command("swarm unlock-key", 4, &["no unlock key", "--autolock"]),
         command("no-such-command", 2, &["no-such-command"]),
     ];
-    judge_all(table.iter().map(|bad| bad.judge(node))).unwrap();
+    verify_all(table.iter().map(|bad| bad.verify(node))).unwrap();
     assert_eq!(agreed(node).unwrap(), before);
 }

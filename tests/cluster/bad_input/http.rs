@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use testhosts::LocalNode;
 
 use super::super::look::{BOUNDED, agreed, cluster, config, config_names};
-use super::super::refusal::judge_all;
+use super::super::refusal::verify_all;
 
 /// Builds a request that creates a config with this body.
 fn create(body: &[u8]) -> Vec<u8> {
@@ -64,18 +64,18 @@ fn requests_that_no_proper_client_sends_are_answered() {
             "duplicate key",
         ),
     ];
-    judge_all(table.iter().map(|(what, asked, status, says)| {
-        let said = answer(node, asked)?;
-        let has_status = said.starts_with(&format!("HTTP/1.1 {status} "));
-        ensure!(has_status && said.contains(says), "{what}: {said:.300}");
+    verify_all(table.iter().map(|(what, asked, status, says)| {
+        let output = answer(node, asked)?;
+        let has_status = output.starts_with(&format!("HTTP/1.1 {status} "));
+        ensure!(has_status && output.contains(says), "{what}: {output:.300}");
         Ok(())
     }))
     .unwrap();
     assert_eq!(agreed(node).unwrap(), before);
 
     let good = create(config("heard", "x").to_string().as_bytes());
-    let said = answer(node, &good).unwrap();
-    assert!(said.starts_with("HTTP/1.1 201 "), "{said}");
+    let output = answer(node, &good).unwrap();
+    assert!(output.starts_with("HTTP/1.1 201 "), "{output}");
     assert!(config_names(node).unwrap().contains("heard"));
 }
 
@@ -90,13 +90,13 @@ fn client_rejected_on_headers_may_send_the_body_and_retry() -> Result<()> {
         "POST /configs/create HTTP/1.1\r\nIdempotency-Key: two words",
         "POST /v1.1/configs/create HTTP/1.1",
     ];
-    judge_all(heads.iter().map(|head| {
+    verify_all(heads.iter().map(|head| {
         let length = body.len();
         let asked =
             format!("{head}\r\nHost: docker\r\nContent-Length: {length}\r\n\r\n{body}{next}");
-        let said = answer(&local[0], asked.as_bytes())?;
-        let has_both = said.starts_with("HTTP/1.1 400 ") && said.contains("HTTP/1.1 200 ");
-        ensure!(has_both, "{head}: {said}");
+        let output = answer(&local[0], asked.as_bytes())?;
+        let has_both = output.starts_with("HTTP/1.1 400 ") && output.contains("HTTP/1.1 200 ");
+        ensure!(has_both, "{head}: {output}");
         Ok(())
     }))
 }
@@ -109,14 +109,14 @@ fn rejection_with_an_unread_body_announces_connection_close() -> Result<()> {
         "Content-Length: 2\r\nExpect: 100-continue",
         "Content-Length: 2",
     ];
-    judge_all(bodies.iter().map(|body| {
+    verify_all(bodies.iter().map(|body| {
         let mut stream = UnixStream::connect(local[0].socket())?;
         stream.set_read_timeout(Some(BOUNDED))?;
         let head = "POST /v1.1/configs/create HTTP/1.1\r\nHost: docker";
         write!(stream, "{head}\r\n{body}\r\n\r\n")?;
-        let said = std::io::read_to_string(stream)?;
-        let is_told = said.starts_with("HTTP/1.1 400 ") && said.contains("connection: close");
-        ensure!(is_told, "{body}: {said}");
+        let output = std::io::read_to_string(stream)?;
+        let is_told = output.starts_with("HTTP/1.1 400 ") && output.contains("connection: close");
+        ensure!(is_told, "{body}: {output}");
         Ok(())
     }))
 }

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::super::look::{agreed, cluster};
 use super::super::refusal::{
-    BadRequest, Mistake, command, command_of, judge_all, mistake, request,
+    BadRequest, Mistake, command, command_of, mistake, request, verify_all,
 };
 use super::{bad_service, furnish};
 use crate::api::harness::encoded;
@@ -105,7 +105,7 @@ fn every_list_names_its_filters_and_fields() {
     let filters = encoded(r#"{"nonsense":["x"]}"#);
     let by_command = FILTERED.iter().map(|list| {
         let words = format!("{list} --filter nonsense=x");
-        command(&words, 1, &["nonsense", "expected one of"]).judge(node)
+        command(&words, 1, &["nonsense", "expected one of"]).verify(node)
     });
     let by_request = LISTS.iter().map(|list| {
         let path = format!("{list}?filters={filters}");
@@ -116,12 +116,12 @@ fn every_list_names_its_filters_and_fields() {
             400,
             &["nonsense", "expected one of"],
         )
-        .judge(node)
+        .verify(node)
     });
     let by_template = TABLES.iter().map(|list| {
         let words = format!("{list} --format {{{{.Nothing}}}}");
-        command(&words, 2, &[".Nothing", "expected one of ."]).judge(node)
+        command(&words, 2, &[".Nothing", "expected one of ."]).verify(node)
     });
-    judge_all(by_command.chain(by_request).chain(by_template)).unwrap();
+    verify_all(by_command.chain(by_request).chain(by_template)).unwrap();
     assert_eq!(agreed(node).unwrap(), before);
 }

@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use testhosts::LocalNode;
 
 use super::look::{agreed, cluster, converged, create_config, run, text};
-use super::refusal::{BadRequest, command, judge_all, request};
+use super::refusal::{BadRequest, command, request, verify_all};
 
 /// Objects for the tables to clash with.
 fn furnish(node: &LocalNode) {
@@ -61,7 +61,7 @@ fn cli_and_api_report_the_same_error() {
         users::mistakes(),
     ];
     let all = all.concat();
-    judge_all(all.iter().map(|mistake| mistake.judge(node))).unwrap();
+    verify_all(all.iter().map(|mistake| mistake.verify(node))).unwrap();
     assert_eq!(agreed(node).unwrap(), before);
 }
 
@@ -134,7 +134,7 @@ fn names_that_differ_in_case_conflict() {
     let local = cluster(1, 1).unwrap();
     run(&local[0], "service create -d --name web web:1");
     let twin = command("service create -d --name WEB web:1", 4, &["already exists"]);
-    twin.judge(&local[0]).unwrap();
+    twin.verify(&local[0]).unwrap();
 }
 
 /// A service as a client would create it, with one thing changed.
@@ -180,11 +180,11 @@ fn an_ambiguous_name_is_not_guessed() {
     let name = listed.lines().next().unwrap();
     let inspect = format!("node inspect {name}");
     command(&inspect, 1, &[name, "ambiguous"])
-        .judge(node)
+        .verify(node)
         .unwrap();
     let path = format!("/nodes/{name}");
     request("GET", path, json!(null), 400, &[name, "ambiguous"])
-        .judge(node)
+        .verify(node)
         .unwrap();
 }
 

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::super::look::{agreed, cluster, config, text};
-use super::super::refusal::{judge_all, request};
+use super::super::refusal::{request, verify_all};
 use super::{bad_service, furnish};
 
 #[test]
@@ -13,7 +13,8 @@ fn invalid_requests_are_explained() {
     furnish(node);
     let before = agreed(node).unwrap();
     let web = node.api().get("/services/web").unwrap();
-    let (web_id, spec) = (text(&web, "/ID"), web["Spec"].clone());
+    let web_id = text(&web, "/ID");
+    let spec = web["Spec"].clone();
     let version = web
         .pointer("/Version/Index")
         .and_then(Value::as_u64)
@@ -324,6 +325,6 @@ fn invalid_requests_are_explained() {
         request("PUT", "/services", json!(null), 404, &["not found"]),
         request("GET", "/secrets/none", json!(null), 404, &["none"]),
     ];
-    judge_all(table.iter().map(|bad| bad.judge(node))).unwrap();
+    verify_all(table.iter().map(|bad| bad.verify(node))).unwrap();
     assert_eq!(agreed(node).unwrap(), before);
 }

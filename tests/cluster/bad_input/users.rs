@@ -11,8 +11,10 @@ fn create(field: &str, value: &str, says: &'static [&'static str]) -> BadRequest
 }
 
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {
-    let (nobody, not_found) = ("/swarmr/v1/users/nobody", &["user nobody not found"]);
-    let (update, role) = (format!("{nobody}/update"), json!({"Role": "admin"}));
+    let nobody = "/swarmr/v1/users/nobody";
+    let not_found = &["user nobody not found"];
+    let update = format!("{nobody}/update");
+    let role = json!({"Role": "admin"});
     vec![
         mistake(
             "a short password",

@@ -55,10 +55,8 @@ fn people_have_the_rights_of_their_roles() {
         json!([{"name": "host", "hostPath": {"path": "/"}}]);
     privileged["spec"]["template"]["spec"]["containers"][0]["volumeMounts"] =
         json!([{"name": "host", "mountPath": "/host"}]);
-    let (own, dry) = (
-        format!("{NAMESPACES}/team/secrets"),
-        format!("{DEPLOYMENTS}?dryRun=All"),
-    );
+    let own = format!("{NAMESPACES}/team/secrets");
+    let dry = format!("{DEPLOYMENTS}?dryRun=All");
     #[rustfmt::skip]
     let matrix = [
         ("/api/v1/nodes", None, [200, 200, 200, 200]),
@@ -173,7 +171,8 @@ fn a_token_is_valid_only_for_its_audience_and_while_its_pod_lives() {
 #[test]
 fn a_token_ends_with_its_namespace_and_with_the_default_account() {
     let cluster = Cluster::start(1);
-    let (admin, team) = (&cluster.admin, format!("{NAMESPACES}/team"));
+    let admin = &cluster.admin;
+    let team = format!("{NAMESPACES}/team");
     let account = format!("{team}/serviceaccounts/default");
     let new_client = || {
         let issued = cluster.create(&format!("{account}/token"), &json!({}));

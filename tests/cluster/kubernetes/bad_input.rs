@@ -11,7 +11,8 @@ const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 fn bad_requests_are_refused_and_change_nothing() {
     let cluster = Cluster::start(1);
     let stored = cluster.create(CONFIG_MAPS, &config_map("a", "1"));
-    let (large, deep) = (" ".repeat(4 << 20), "[".repeat(100_000));
+    let large = " ".repeat(4 << 20);
+    let deep = "[".repeat(100_000);
     let valid = r#"{"metadata": {"name": "b"}}"#;
     #[rustfmt::skip]
     let cases = [
@@ -90,10 +91,8 @@ fn unknown_fields_and_parameters_are_reported() {
 #[test]
 fn scaling_or_labelling_does_not_repeat_a_warning() {
     let cluster = Cluster::start(1);
-    let (all, mut web) = (
-        "/apis/apps/v1/namespaces/default/deployments",
-        deployment("web", 0),
-    );
+    let all = "/apis/apps/v1/namespaces/default/deployments";
+    let mut web = deployment("web", 0);
     web["spec"]["template"]["spec"]["containers"][0]["resources"] =
         json!({"requests": {"ephemeral-storage": "1Gi"}});
     let warned = cluster.admin.post(all, &web).warnings;

@@ -87,7 +87,8 @@ fn a_finalizer_holds_its_object_and_an_owner_that_is_deleted_in_the_foreground()
 #[test]
 fn a_namespace_is_emptied_and_removed_unless_it_has_swarm_objects() {
     let cluster = Cluster::start(1);
-    let (admin, team) = (&cluster.admin, format!("{NAMESPACES}/team"));
+    let admin = &cluster.admin;
+    let team = format!("{NAMESPACES}/team");
     admin
         .delete(&format!("{NAMESPACES}/default"))
         .fails(403, "may not be deleted");
@@ -150,7 +151,8 @@ fn network_policies_outlive_the_pods_of_a_deleted_namespace() {
 #[test]
 fn a_definition_serves_its_resources_until_it_is_deleted_with_them() {
     let cluster = Cluster::start(1);
-    let (admin, widget) = (&cluster.admin, format!("{WIDGETS}/a"));
+    let admin = &cluster.admin;
+    let widget = format!("{WIDGETS}/a");
     let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     let scale = json!({"specReplicasPath": ".spec.size", "statusReplicasPath": ".status.size"});
     let definition = json!({"metadata": {"name": "widgets.example.com"}, "spec": {

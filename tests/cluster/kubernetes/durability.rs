@@ -12,7 +12,8 @@ use crate::cluster::look::{SOON, converged, run, text};
 #[test]
 fn objects_pods_and_tokens_survive_a_restart_and_a_restore() {
     let cluster = Cluster::start(1);
-    let (node, admin) = (cluster.node(), &cluster.admin);
+    let node = cluster.node();
+    let admin = &cluster.admin;
     let stored = cluster.create(CONFIG_MAPS, &config_map("kept", "1"));
     let pods = cluster.deploy("web", 2);
     let request = "/api/v1/namespaces/default/serviceaccounts/default/token";
@@ -49,7 +50,8 @@ fn objects_pods_and_tokens_survive_a_restart_and_a_restore() {
 #[test]
 fn turning_the_api_off_ends_watches_and_leaves_workloads_running() {
     let cluster = Cluster::start(1);
-    let (node, admin) = (cluster.node(), &cluster.admin);
+    let node = cluster.node();
+    let admin = &cluster.admin;
     let pods = cluster.deploy("web", 1);
     let mut watch = admin.watch(CONFIG_MAPS, "labelSelector=none");
     run(node, "swarm update --kubernetes-port 0");

@@ -11,7 +11,8 @@ use crate::cluster::look::run;
 fn a_context_is_merged_once_and_other_entries_are_kept() {
     let cluster = Cluster::start(1);
     let directory = tempfile::tempdir().unwrap();
-    let (file, link) = (directory.path().join("file"), directory.path().join("link"));
+    let file = directory.path().join("file");
+    let link = directory.path().join("link");
     let other =
         "current-context: other\ncontexts:\n- {name: other, context: {cluster: elsewhere}}\n";
     fs::write(&file, other).unwrap();
@@ -40,7 +41,8 @@ fn a_context_is_merged_once_and_other_entries_are_kept() {
 fn a_broken_file_or_a_used_port_changes_nothing() {
     let cluster = Cluster::start(1);
     let settings = || cluster.node().api().get("/swarm").unwrap()["Spec"].clone();
-    let (before, file) = (settings(), tempfile::NamedTempFile::new().unwrap());
+    let before = settings();
+    let file = tempfile::NamedTempFile::new().unwrap();
     let path = file.path().to_str().unwrap();
     fs::write(path, "clusters: [\n").unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -65,15 +65,16 @@ fn scaling_down_deletes_only_the_claims_that_pods_had_under_that_policy() {
 #[test]
 fn a_deleted_claim_outlasts_its_pod_and_is_then_replaced() {
     let cluster = Cluster::start(1);
-    let (admin, path) = (&cluster.admin, format!("{CLAIMS}/data-db-0"));
+    let admin = &cluster.admin;
+    let path = format!("{CLAIMS}/data-db-0");
     let set = create_database(&cluster, 1);
-    let former = admin.delete(&path).is(200)["metadata"]["uid"].take();
+    let previous = admin.delete(&path).is(200)["metadata"]["uid"].take();
     wait_for_pass(&cluster);
-    assert_eq!(admin.get(&path).is(200)["metadata"]["uid"], former);
+    assert_eq!(admin.get(&path).is(200)["metadata"]["uid"], previous);
     admin.delete(&format!("{PODS}/db-0")).is(200);
     let replaced = eventually("the claim is replaced", SOON, || {
         let claim = admin.try_get(&path)?;
-        ensure!(claim["metadata"]["uid"] != former, "{claim}");
+        ensure!(claim["metadata"]["uid"] != previous, "{claim}");
         Ok(())
     });
     cluster.local.explain(replaced).unwrap();
@@ -84,7 +85,8 @@ fn a_deleted_claim_outlasts_its_pod_and_is_then_replaced() {
 #[test]
 fn a_retained_volume_outlives_its_claim_and_its_class() {
     let cluster = Cluster::start(1);
-    let (admin, path) = (&cluster.admin, format!("{CLAIMS}/data-db-0"));
+    let admin = &cluster.admin;
+    let path = format!("{CLAIMS}/data-db-0");
     let mut retained = claim("data-db-0");
     retained["spec"]["storageClassName"] = json!("keep");
     cluster.create(CLAIMS, &retained);
@@ -110,7 +112,8 @@ fn a_retained_volume_outlives_its_claim_and_its_class() {
 #[test]
 fn a_claim_is_backed_up_and_restored_while_its_pod_is_stopped() {
     let cluster = Cluster::start(1);
-    let (node, pod) = (cluster.node(), format!("{PODS}/db-0"));
+    let node = cluster.node();
+    let pod = format!("{PODS}/db-0");
     create_database(&cluster, 1);
     let row = node
         .state_dir()
@@ -134,7 +137,8 @@ fn a_claim_is_backed_up_and_restored_while_its_pod_is_stopped() {
 #[test]
 fn a_claim_protects_its_volume_and_its_deletion_can_be_undone() {
     let cluster = Cluster::start(1);
-    let (node, path) = (cluster.node(), format!("{CLAIMS}/data-db-0"));
+    let node = cluster.node();
+    let path = format!("{CLAIMS}/data-db-0");
     let set = create_database(&cluster, 1);
     let row = node
         .state_dir()
@@ -161,7 +165,8 @@ fn a_claim_protects_its_volume_and_its_deletion_can_be_undone() {
 #[test]
 fn a_restored_cluster_does_not_repeat_the_deletion_of_a_claim() {
     let cluster = Cluster::start(1);
-    let (node, path) = (cluster.node(), format!("{CLAIMS}/data-db-0"));
+    let node = cluster.node();
+    let path = format!("{CLAIMS}/data-db-0");
     let set = create_database(&cluster, 1);
     let row = node
         .state_dir()
@@ -220,7 +225,8 @@ fn a_pending_load_balancer_is_published_once_its_port_is_free() {
         cluster.create(SERVICES, &json!({"metadata": {"name": name}, "spec": spec}));
         format!("{SERVICES}/{name}")
     });
-    let (pointer, address) = ("/status/loadBalancer/ingress/0/ip", json!("127.0.0.1"));
+    let pointer = "/status/loadBalancer/ingress/0/ip";
+    let address = json!("127.0.0.1");
     cluster.wait_for(&first, pointer, &address);
     wait_for_pass(&cluster);
     assert_eq!(cluster.admin.get(&second).is(200).pointer(pointer), None);

@@ -11,7 +11,8 @@ use crate::cluster::look::text;
 #[test]
 fn the_api_describes_itself_and_has_its_built_in_objects() {
     let cluster = Cluster::start(1);
-    let (admin, anonymous) = (&cluster.admin, cluster.admin.anonymous());
+    let admin = &cluster.admin;
+    let anonymous = cluster.admin.anonymous();
     for path in ["/healthz", "/livez", "/readyz", "/readyz/ping"] {
         assert_eq!(anonymous.get(path).is(200), "ok");
     }
@@ -47,7 +48,8 @@ fn the_api_describes_itself_and_has_its_built_in_objects() {
 #[test]
 fn an_update_needs_the_latest_version_and_a_write_without_a_change_keeps_it() {
     let cluster = Cluster::start(1);
-    let (admin, path) = (&cluster.admin, format!("{CONFIG_MAPS}/a"));
+    let admin = &cluster.admin;
+    let path = format!("{CONFIG_MAPS}/a");
     let first = cluster.create(CONFIG_MAPS, &config_map("a", "1"));
     assert_eq!(first["metadata"]["managedFields"][0]["manager"], "test");
     assert_eq!(admin.get(&path).is(200), first);
@@ -106,7 +108,8 @@ fn every_kind_of_patch_is_applied() {
 #[test]
 fn a_dry_run_answers_like_the_write_and_stores_nothing() {
     let cluster = Cluster::start(1);
-    let (admin, path) = (&cluster.admin, format!("{CONFIG_MAPS}/a"));
+    let admin = &cluster.admin;
+    let path = format!("{CONFIG_MAPS}/a");
     let tried = cluster.create(&format!("{CONFIG_MAPS}?dryRun=All"), &config_map("a", "1"));
     assert_eq!(
         (&tried["data"]["key"], version(&tried)),

@@ -13,7 +13,8 @@ use crate::cluster::look::{SOON, leader, text};
 #[test]
 fn a_watch_from_a_list_sees_every_change_once_and_in_order() {
     let cluster = Cluster::start(1);
-    let (admin, path) = (&cluster.admin, format!("{CONFIG_MAPS}/a"));
+    let admin = &cluster.admin;
+    let path = format!("{CONFIG_MAPS}/a");
     let from = format!(
         "resourceVersion={}",
         version(&admin.get(CONFIG_MAPS).is(200))
@@ -142,7 +143,8 @@ fn a_client_that_is_too_far_behind_gets_410() {
         version(&admin.get(CONFIG_MAPS).is(200))
     );
     // The history holds 64 MiB of log entries.
-    let (filler, path) = ("x".repeat(1_000_000), format!("{CONFIG_MAPS}/large"));
+    let filler = "x".repeat(1_000_000);
+    let path = format!("{CONFIG_MAPS}/large");
     cluster.create(CONFIG_MAPS, &config_map("large", ""));
     for round in 0..70 {
         admin

@@ -10,7 +10,8 @@ use crate::cluster::look::{SOON, converged, run};
 #[test]
 fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
     let cluster = Cluster::start(1);
-    let (admin, path) = (&cluster.admin, format!("{DEPLOYMENTS}/web"));
+    let admin = &cluster.admin;
+    let path = format!("{DEPLOYMENTS}/web");
     let mut created = cluster.create(DEPLOYMENTS, &deployment("web", 1));
     cluster.wait_for(&path, "/status/readyReplicas", &json!(1));
     created["spec"]["replicas"] = json!(2);
@@ -65,7 +66,8 @@ fn a_parameter_that_a_log_request_ignores_gets_a_warning() {
 #[test]
 fn an_eviction_respects_a_budget_and_a_deletion_does_not() {
     let cluster = Cluster::start(1);
-    let (admin, pods) = (&cluster.admin, cluster.deploy("web", 2));
+    let admin = &cluster.admin;
+    let pods = cluster.deploy("web", 2);
     let budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
     let spec = json!({"minAvailable": 2, "selector": {"matchLabels": {"app": "web"}}});
     cluster.create(budgets, &json!({"metadata": {"name": "web"}, "spec": spec}));
@@ -95,10 +97,8 @@ fn an_eviction_respects_a_budget_and_a_deletion_does_not() {
 #[test]
 fn a_claim_is_created_for_a_stateful_set_and_takes_its_volume_along_once_unused() {
     let cluster = Cluster::start(1);
-    let (admin, sets) = (
-        &cluster.admin,
-        "/apis/apps/v1/namespaces/default/statefulsets",
-    );
+    let admin = &cluster.admin;
+    let sets = "/apis/apps/v1/namespaces/default/statefulsets";
     let mut set = deployment("db", 1);
     let request =
         json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
@@ -145,7 +145,8 @@ fn a_finished_job_is_removed_after_its_time_to_live() {
 #[test]
 fn a_swarm_service_can_be_read_scaled_and_measured_but_not_deleted() {
     let cluster = Cluster::start(1);
-    let (admin, path) = (&cluster.admin, format!("{DEPLOYMENTS}/legacy"));
+    let admin = &cluster.admin;
+    let path = format!("{DEPLOYMENTS}/legacy");
     run(cluster.node(), "service create -d --name legacy busy-50:1");
     cluster.wait_for(&path, "/status/readyReplicas", &json!(1));
     admin
@@ -168,7 +169,8 @@ fn a_swarm_service_can_be_read_scaled_and_measured_but_not_deleted() {
 #[test]
 fn an_update_that_predates_a_native_scaling_conflicts() {
     let cluster = Cluster::start(1);
-    let (admin, path) = (&cluster.admin, format!("{DEPLOYMENTS}/web"));
+    let admin = &cluster.admin;
+    let path = format!("{DEPLOYMENTS}/web");
     cluster.deploy("web", 1);
     let stale = admin.get(&path).is(200);
     run(cluster.node(), "service scale --detach web=3");

@@ -171,9 +171,9 @@ fn no_request_reveals_or_changes_another_namespace() -> Result<()> {
     );
     // The secret's value as the API would encode it.
     hidden.push(text(&config("a", SECRET_VALUE), "/Data"));
-    let check = |said: &str, request: &str| {
-        let found = hidden.iter().find(|it| said.contains(it.as_str()));
-        ensure!(found.is_none(), "{request} reveals {found:?}: {said}");
+    let check = |output: &str, request: &str| {
+        let found = hidden.iter().find(|it| output.contains(it.as_str()));
+        ensure!(found.is_none(), "{request} reveals {found:?}: {output}");
         Ok(())
     };
 
@@ -189,7 +189,8 @@ fn no_request_reveals_or_changes_another_namespace() -> Result<()> {
                     anyhow::Ok((reply.status, reply.text().replace(&sent, "NAME")))
                 };
                 let request = format!("{example:?} for {}", objects.name);
-                let (found, missing) = (answer(objects)?, answer(&objects.missing())?);
+                let found = answer(objects)?;
+                let missing = answer(&objects.missing())?;
                 check(&found.1, &request)?;
                 let fits = found.0 >= 400 && found == missing;
                 ensure!(
@@ -207,8 +208,9 @@ fn no_request_reveals_or_changes_another_namespace() -> Result<()> {
     ] {
         for example @ (method, path) in examples() {
             let (_, reply) = objects.send(client, example)?;
-            let (request, said) = (format!("{example:?} for {}", objects.name), reply.text());
-            check(&said, &request)?;
+            let request = format!("{example:?} for {}", objects.name);
+            let output = reply.text();
+            check(&output, &request)?;
             let may_write = may_write || (is_operator && is_under(&OF_ANY_OPERATOR, path));
             let is_allowed = !is_under(&CLUSTER_WIDE, path)
                 && (!is_write(example) || (may_write && !is_under(&READ_ONLY, path)));
@@ -220,7 +222,7 @@ fn no_request_reveals_or_changes_another_namespace() -> Result<()> {
                 (true, _) => !is_denied(&reply),
                 (false, _) => is_denied(&reply) || (fails_first && reply.status >= 400),
             };
-            ensure!(fits, "{request}: {} {said}", reply.status);
+            ensure!(fits, "{request}: {} {output}", reply.status);
         }
     }
     assert_eq!(marked(&tenants)?, before);
@@ -250,19 +252,19 @@ fn own_objects_appear_in_lists_events_and_pages() -> Result<()> {
         "/page/volumes",
         "/page/routes",
     ] {
-        let said = own.send(&client, ("GET", path))?.1.text();
+        let output = own.send(&client, ("GET", path))?.1.text();
         ensure!(
-            said.contains("team_a") && !said.contains(MARKER),
-            "{path}: {said}"
+            output.contains("team_a") && !output.contains(MARKER),
+            "{path}: {output}"
         );
     }
     let node = format!("/page/nodes/{}", own.node);
     for path in ["/page", "/page/nodes", &node, "/page/find?q=a"] {
         let reply = client.send("GET", path, &Value::Null)?;
-        let said = reply.text();
+        let output = reply.text();
         ensure!(
-            reply.status < 400 && !said.contains(MARKER),
-            "{path}: {said}"
+            reply.status < 400 && !output.contains(MARKER),
+            "{path}: {output}"
         );
     }
     let page = client.send("GET", "/page/services/zebra_a", &Value::Null)?;
@@ -274,7 +276,8 @@ fn own_objects_appear_in_lists_events_and_pages() -> Result<()> {
 fn links_and_operations_stay_within_the_clients_namespaces() -> Result<()> {
     let tenants = Tenants::start()?;
     let roles = json!({"team": "operator", "lab": "viewer"});
-    let (client, page) = (tenants.client("alice", &roles)?, "/swarmr/v1/page");
+    let client = tenants.client("alice", &roles)?;
+    let page = "/swarmr/v1/page";
     assert_eq!(client.post(page, &json!({}))?["Namespaces"], roles);
     let narrower = client.post(page, &json!({"Role": "viewer"}))?;
     assert_eq!(
@@ -302,8 +305,8 @@ fn links_and_operations_stay_within_the_clients_namespaces() -> Result<()> {
         (json!({"nowhere": "viewer"}), "nowhere"),
     ] {
         let error = tenants.client("bob", &namespaces).err();
-        let said = format!("{error:?}");
-        assert!(said.contains(reason), "{said}");
+        let output = format!("{error:?}");
+        assert!(output.contains(reason), "{output}");
     }
     Ok(())
 }

@@ -126,10 +126,10 @@ impl Client {
     /// Checks that a write fails with this status and reason, and returns the message.
     fn refused(&self, path: &str, body: &Value, (status, reason): (u16, &str)) -> Result<String> {
         let reply = self.send("POST", path, body)?;
-        let said = reply.text();
-        let fits = reply.status == status && said.contains(reason);
-        ensure!(fits, "{path} {body}: {} {said}", reply.status);
-        Ok(said)
+        let output = reply.text();
+        let fits = reply.status == status && output.contains(reason);
+        ensure!(fits, "{path} {body}: {} {output}", reply.status);
+        Ok(output)
     }
 }
 

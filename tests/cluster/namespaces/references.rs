@@ -31,7 +31,8 @@ fn references(tenants: &Tenants, name: &str) -> Result<Vec<Value>> {
     let mut specs = Vec::new();
     for (kind, key) in [("secret", "Secret"), ("config", "Config")] {
         let id = text(&tenants.api().get(&format!("/{kind}s/{name}"))?, "/ID");
-        let (id_key, name_key) = (format!("{key}ID"), format!("{key}Name"));
+        let id_key = format!("{key}ID");
+        let name_key = format!("{key}Name");
         let file = json!([{id_key: id, name_key: name, "File": {"Name": "f"}}]);
         specs.extend(in_containers(&format!("{key}s"), file));
         let from = json!({"Kind": kind, "Name": name});
@@ -81,16 +82,16 @@ fn a_service_refers_only_to_its_own_namespace() -> Result<()> {
         "service update -d --route-add www.zebra-a.test=80 zebra_a",
     );
     for spec in in_containers("Secrets", disguised) {
-        let said = client.refused(CREATE, &spec, OUTSIDE)?;
-        ensure!(!said.contains(MARKER), "{said}");
+        let output = client.refused(CREATE, &spec, OUTSIDE)?;
+        ensure!(!output.contains(MARKER), "{output}");
     }
     for host in hosts {
         let route = with(
             "Swarmr.Routes",
             json!([{"Host": host, "Path": "/a", "Port": 80}]),
         );
-        let said = client.refused(CREATE, &route, (403, "another namespace"))?;
-        ensure!(!said.replace(host, "").contains(MARKER), "{said}");
+        let output = client.refused(CREATE, &route, (403, "another namespace"))?;
+        ensure!(!output.replace(host, "").contains(MARKER), "{output}");
     }
     Ok(())
 }
@@ -169,7 +170,8 @@ fn conflicts_do_not_name_the_other_side() -> Result<()> {
     let tenants = Tenants::start()?;
     let client = tenants.client("alice", &json!({"team": "operator"}))?;
     for (name, number) in [("zebra_a", 1), ("plain-zebra", 2)] {
-        let (port, subnet) = (8080 + number, format!("10.77.{number}.0/24"));
+        let port = 8080 + number;
+        let subnet = format!("10.77.{number}.0/24");
         run(
             tenants.node(),
             &format!("service create -d --name {name} -p {port}:80 web:1"),
@@ -187,8 +189,8 @@ fn conflicts_do_not_name_the_other_side() -> Result<()> {
             ("/swarmr/v1/services/plan", &published, "already in use"),
             ("/networks/create", &overlapping, "overlaps"),
         ] {
-            let said = client.refused(path, body, (400, reason))?;
-            ensure!(!said.contains(MARKER), "{said}");
+            let output = client.refused(path, body, (400, reason))?;
+            ensure!(!output.contains(MARKER), "{output}");
         }
     }
     Ok(())

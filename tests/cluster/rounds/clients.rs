@@ -66,7 +66,8 @@ impl Clients {
     pub(super) fn new(site: &Site) -> Result<Self> {
         let managers = (0..MANAGERS).map(|place| site.api(place).map(|api| api.within(HUNG)));
         let managers = managers.collect::<Result<Vec<Api>>>()?;
-        let (begin, values) = (Instant::now(), AtomicU64::new(0));
+        let begin = Instant::now();
+        let values = AtomicU64::new(0);
         let common = make_common(&managers[0], begin, &values)?;
         Ok(Self {
             begin,
@@ -130,7 +131,7 @@ impl Clients {
     }
 
     /// Pauses the clients and checks their results. They then continue with a new shared object.
-    pub(super) fn judge(&self, site: &Site) -> Result<()> {
+    pub(super) fn verify(&self, site: &Site) -> Result<()> {
         let mut common = self.common.write().unwrap_or_else(PoisonError::into_inner);
         let forgotten = std::mem::take(&mut *lock(&self.forgotten));
         ensure!(forgotten.is_empty(), "no answer: {forgotten:?}");
@@ -138,7 +139,7 @@ impl Clients {
         for manager in 0..MANAGERS {
             let seen = self.look(manager, &common);
             seen.with_context(|| format!("manager {manager} does not show {}", common.name))?;
-            self.judge_own(&list(&self.managers[manager], "/configs")?)?;
+            self.verify_own(&list(&self.managers[manager], "/configs")?)?;
         }
         history::check(&lock(&common.history)).context(common.name.clone())?;
         *common = make_common(&self.managers[0], self.begin, &self.values)?;
@@ -147,8 +148,9 @@ impl Clients {
 
     /// Checks that every acknowledged config exists unchanged, and that none is duplicated or was
     /// never written.
-    fn judge_own(&self, found: &[Value]) -> Result<()> {
-        let (own, mut names) = (lock(&self.own), BTreeSet::new());
+    fn verify_own(&self, found: &[Value]) -> Result<()> {
+        let own = lock(&self.own);
+        let mut names = BTreeSet::new();
         for spec in found.iter().map(|config| &config["Spec"]) {
             let name = text(spec, "/Name");
             if name.starts_with(COMMON) {
@@ -172,7 +174,8 @@ impl Clients {
     /// Creates a config.
     fn make(&self, manager: usize, name: String) {
         lock(&self.own).tried.insert(name.clone());
-        let (asked, body) = (Instant::now(), config(&name, &name));
+        let asked = Instant::now();
+        let body = config(&name, &name);
         let reply = self.ask(manager, "POST", "/configs/create", &body);
         if reply.is_some_and(|reply| reply.status == 201) {
             lock(&self.own).acknowledged.insert(name);
@@ -187,7 +190,8 @@ impl Clients {
         };
         let to = self.values.fetch_add(1, Ordering::Relaxed);
         let path = format!("/configs/{}/update?version={version}", common.id);
-        let (asked, began) = (Instant::now(), micros(self.begin));
+        let asked = Instant::now();
+        let began = micros(self.begin);
         let reply = self.ask(manager, "POST", &path, &register(&common.name, to));
         let ended = micros(self.begin);
         let done = match reply.map(|reply| reply.status) {
@@ -242,8 +246,8 @@ impl Clients {
         let api = &self.managers[manager];
         let reply = api.send(method, path, "application/json", body.as_bytes());
         if asked.elapsed() >= HUNG {
-            let said = format!("{method} {path} at manager {manager}: {reply:?}");
-            lock(&self.forgotten).push(said);
+            let output = format!("{method} {path} at manager {manager}: {reply:?}");
+            lock(&self.forgotten).push(output);
         }
         reply.ok()
     }

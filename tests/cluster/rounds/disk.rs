@@ -63,7 +63,7 @@ impl Scene<'_> {
 
     /// Corrupts a manager's log. A member that may have lost acknowledged entries must not vote.
     pub(super) fn damage_log(&self, victim: usize) -> Result<()> {
-        let former = self.lose(victim)?;
+        let previous = self.lose(victim)?;
         let log = self.site.log(victim)?;
         let mut bytes = fs::read(&log)?;
         let middle = bytes.len() / 2;
@@ -71,7 +71,7 @@ impl Scene<'_> {
         fs::write(&log, bytes)?;
         let started = self.site.start(victim);
         ensure!(started.is_err(), "it participates with a damaged log");
-        self.follow_advice(victim, &former, &log)
+        self.follow_advice(victim, &previous, &log)
     }
 
     /// Truncates a manager's log. That is indistinguishable from a torn write, so the manager may
@@ -79,13 +79,13 @@ impl Scene<'_> {
     /// each member's progress, whereas a leader that knew the old length would not expect a shorter
     /// log.
     pub(super) fn cut_log_short(&self, victim: usize) -> Result<()> {
-        let former = self.lose(victim)?;
+        let previous = self.lose(victim)?;
         let log = self.site.log(victim)?;
         let file = OpenOptions::new().write(true).open(&log)?;
         file.set_len(file.metadata()?.len() / 2)?;
         match self.site.start(victim) {
             Ok(()) => Ok(()),
-            Err(_) => self.follow_advice(victim, &former, &log),
+            Err(_) => self.follow_advice(victim, &previous, &log),
         }
     }
 
@@ -99,13 +99,13 @@ impl Scene<'_> {
     }
 
     /// Checks that the daemon named the damaged file, and follows the advice in its error.
-    fn follow_advice(&self, victim: usize, former: &str, log: &Path) -> Result<()> {
-        let said = self.site.host(victim).logs(1);
+    fn follow_advice(&self, victim: usize, previous: &str, log: &Path) -> Result<()> {
+        let output = self.site.host(victim).logs(1);
         let name = log.file_name().context("a log without a name")?;
         let name = name.to_string_lossy();
         for word in [&*name, "damaged", "remove", "join"] {
-            ensure!(said.contains(word), "no mention of {word:?}: {said}");
+            ensure!(output.contains(word), "no mention of {word:?}: {output}");
         }
-        self.site.replace(victim, former)
+        self.site.replace(victim, previous)
     }
 }

@@ -99,20 +99,21 @@ impl Scene<'_> {
                 self.cut(leader, &[DEAF, MUTE])?;
                 // The other managers are a majority.
                 self.clients.next_write()?;
-                self.mend(leader)
+                self.repair(leader)
             }
             Fault::OneWayCut => {
                 let way = [DEAF, MUTE][self.random.below(2)];
                 self.cut(manager, &[way])?;
                 self.last();
-                self.mend(manager)
+                self.repair(manager)
             }
             Fault::TwoApart => {
                 let other = self.site.host((manager + 1) % MANAGERS).address();
-                let (from, to) = (format!("ip saddr {other}"), format!("ip daddr {other}"));
+                let from = format!("ip saddr {other}");
+                let to = format!("ip daddr {other}");
                 self.cut(manager, &[("input", &from), ("output", &to)])?;
                 self.last();
-                self.mend(manager)
+                self.repair(manager)
             }
             Fault::DiskFull => self.fill_disk(manager),
             Fault::DiskSlow => self.slow_disk(leader),
@@ -160,9 +161,9 @@ impl Scene<'_> {
         Ok(())
     }
 
-    fn mend(&self, victim: usize) -> Result<()> {
-        let mend = ["nft", "delete table inet cut"];
-        self.site.host(victim).run(&mend)?.ok().map(drop)
+    fn repair(&self, victim: usize) -> Result<()> {
+        let repair = ["nft", "delete table inet cut"];
+        self.site.host(victim).run(&repair)?.ok().map(drop)
     }
 
     /// Restarts a manager with its clock behind; it and the others must still trust each other. No

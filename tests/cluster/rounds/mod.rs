@@ -49,7 +49,8 @@ fn no_acknowledged_write_is_lost_under_manager_faults() {
             LONGEST.0
         },
     };
-    let (mut deck, mut outcomes) = (Vec::new(), Outcomes::new());
+    let mut deck = Vec::new();
+    let mut outcomes = Outcomes::new();
     let played = thread::scope(|scope| {
         for manager in 0..MANAGERS {
             let clients = &clients;
@@ -94,7 +95,7 @@ fn play(scene: &mut Scene<'_>, fault: Fault) -> Result<Duration> {
     let outcome = scene.clients.next_write()?;
     scene.site.rest()?;
     scene.site.runs_its_tasks()?;
-    scene.clients.judge(scene.site)?;
+    scene.clients.verify(scene.site)?;
     Ok(outcome)
 }
 
@@ -107,7 +108,8 @@ fn show(outcomes: &Outcomes) {
     for (fault, times) in outcomes {
         let mut seconds: Vec<f64> = times.iter().map(Duration::as_secs_f64).collect();
         seconds.sort_by(f64::total_cmp);
-        let (median, longest) = (seconds[seconds.len() / 2], seconds[seconds.len() - 1]);
+        let median = seconds[seconds.len() / 2];
+        let longest = seconds[seconds.len() - 1];
         println!(
             "{:<30}{:>6}   {median:.2} s, {longest:.2} s",
             fault.name(),

@@ -114,9 +114,9 @@ impl Site {
     }
 
     /// Removes a manager that no longer starts, and joins an empty one in its place.
-    pub(super) fn replace(&self, place: usize, former: &str) -> Result<()> {
+    pub(super) fn replace(&self, place: usize, previous: &str) -> Result<()> {
         let by = (place + 1) % MANAGERS;
-        self.command(by, &format!("node rm --force {former}"))?;
+        self.command(by, &format!("node rm --force {previous}"))?;
         let clear = format!("rm -rf {DISK}/*");
         self.hosts[place].sh(&clear)?.ok()?;
         self.start(place)?;

@@ -70,7 +70,8 @@ fn on_a_thread(
 /// killed the process.
 fn take_cases(target: &Target) -> anyhow::Result<()> {
     let cases = Cases::of(target, seed()?);
-    let (samples, made) = (cases.samples(), setting("PROPTEST_CASES", 256)?);
+    let samples = cases.samples();
+    let made = setting("PROPTEST_CASES", 256)?;
     for number in 0..samples + usize::try_from(made)? {
         // After the samples, all one-time initialization is done.
         if number == samples {

@@ -247,20 +247,24 @@ fn packet() -> Vec<u8> {
 /// Returns a length-prefixed VXLAN packet with 12 bytes of TCP data. Its odd ID makes the target
 /// fill in the inner length and checksums.
 fn tcp_in_vxlan(is_ipv6: bool, sequence: u8) -> Vec<u8> {
-    let ip = match is_ipv6 {
-        true => [&[0x86, 0xdd, 0x60, 0, 0, 0, 0, 0, 6, 64][..], &[3; 32]].concat(),
-        false => [
+    let ip = if is_ipv6 {
+        [&[0x86, 0xdd, 0x60, 0, 0, 0, 0, 0, 6, 64][..], &[3; 32]].concat()
+    } else {
+        [
             &[8, 0, 0x45, 0, 0, 0, 0, 0, 0x40, 0, 64, 6, 0, 0][..],
             &[3; 8],
         ]
-        .concat(),
+        .concat()
     };
     let vxlan = [8, 0, 0, 0, 0, 16, 0, 0];
     let tcp = [0, 9, 0, 80, 0, 0, 0, sequence, 0, 0, 0, 1, 0x50, 0x10, 1, 0];
-    let (outer, macs) = (packet(), [2; 12]);
+    let outer = packet();
+    let macs = [2; 12];
     let mut bytes = [&outer[..30], &vxlan, &macs, &ip, &tcp, &[0; 4], &[7; 12]].concat();
     let length = bytes.len() as u8 - 2;
-    (bytes[1], bytes[5], bytes[27]) = (length, length, length - 20);
+    bytes[1] = length;
+    bytes[5] = length;
+    bytes[27] = length - 20;
     bytes
 }
 

@@ -27,15 +27,16 @@ pub(crate) fn all() -> anyhow::Result<()> {
 
 /// Saves the input that killed the process, and describes how to reproduce the failure.
 fn tell(target: &Target, output: &Output) -> anyhow::Result<String> {
-    let (name, status) = (target.name, output.status);
+    let name = target.name;
+    let status = output.status;
     let numbers = String::from_utf8_lossy(&output.stdout);
     let number = numbers.lines().last().and_then(|line| line.parse().ok());
     let number = number.unwrap_or(0);
     let input = Cases::of(target, seed()?).input(number);
     let file = std::env::temp_dir().join(format!("swarmr-fuzz-{name}-{number}"));
     fs::write(&file, input)?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    let end = &said[said.floor_char_boundary(said.len().saturating_sub(SAID_BYTES))..];
+    let text = String::from_utf8_lossy(&output.stderr);
+    let end = &text[text.floor_char_boundary(text.len().saturating_sub(SAID_BYTES))..];
     let file = file.display();
     Ok(format!(
         "{name}: input {number} ended it ({status}):\n{end}\nagain: cargo run --package fuzz -- {name} {file}"

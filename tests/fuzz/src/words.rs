@@ -93,10 +93,8 @@ pub(crate) const TARGETS: &[Target] = &[
         ])
     }),
     target("join-token", join_token, || {
-        let (digest, secret) = (
-            "49nj1cmql0jkz5s954yi3oex3nedyz0fb0xx14ie39trti4wxv",
-            "8vxv8rssmk743ojnwacrr2e7c",
-        );
+        let digest = "49nj1cmql0jkz5s954yi3oex3nedyz0fb0xx14ie39trti4wxv";
+        let secret = "8vxv8rssmk743ojnwacrr2e7c";
         texts(&[&format!("SWMTKN-1-{digest}-{secret}")])
     }),
     target("unlock-key", unlock_key, || {

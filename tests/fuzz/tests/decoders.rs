@@ -6,6 +6,6 @@ use std::process::Command;
 fn no_input_makes_a_decoder_panic_or_takes_much_time_or_memory() {
     let program = Command::new(env!("CARGO_BIN_EXE_fuzz")).output();
     let program = program.expect("cargo has built it");
-    let said = String::from_utf8_lossy(&program.stderr);
-    assert!(program.status.success(), "{said}");
+    let output = String::from_utf8_lossy(&program.stderr);
+    assert!(program.status.success(), "{output}");
 }

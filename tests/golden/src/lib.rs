@@ -85,8 +85,8 @@ impl Group {
             self.problems
                 .extend(problem.map(|it| format!("{place}: {it}")));
         }
-        let former = self.written.insert(sample.to_owned(), written);
-        assert!(former.is_none(), "{sample} is duplicated");
+        let previous = self.written.insert(sample.to_owned(), written);
+        assert!(previous.is_none(), "{sample} is duplicated");
     }
 
     /// Fails the test if anything differs. With `SWARMR_BLESS`, writes `next`.

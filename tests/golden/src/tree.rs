@@ -21,9 +21,12 @@ impl Tree {
     /// Returns the path of the first field in which this value carries information that differs
     /// from `other`.
     pub(crate) fn beyond(&self, other: &Self) -> Option<String> {
-        let within = |name: &str, place: String| match place.is_empty() {
-            true => name.to_owned(),
-            false => format!("{name}.{place}"),
+        let within = |name: &str, place: String| {
+            if place.is_empty() {
+                name.to_owned()
+            } else {
+                format!("{name}.{place}")
+            }
         };
         match (self, other) {
             (Self::Map(entries), Self::Map(known)) => {

@@ -22,7 +22,7 @@ const ACK_ALONE: u64 = UDP + 39;
 /// paths with shorter round trips, regardless of `Limits::ack_delay`.
 const ACK_DELAY: u64 = 25_000;
 /// Bytes that the client and the server send to establish a connection, including both
-/// certificates, path MTU discovery, and IPv4 and UDP headers. `Doors` measures this, and
+/// certificates, path MTU discovery, and IPv4 and UDP headers. `Endpoints` measures this, and
 /// `tests/handshake.rs` checks it.
 pub const HANDSHAKE_BYTES: [u64; 2] = [5_600, 4_650];
 /// Round trips from dialling to the first datagram: one for the handshake and one for the admission

@@ -15,24 +15,25 @@ use tokio::time::{Instant, sleep, sleep_until};
 const ALPN: &str = "test-gossip/1";
 const CLUSTER: &str = "c1";
 const SERVER: &str = "n2";
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_LIMIT: Duration = Duration::from_secs(20);
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// Size of each packet's IP and UDP headers.
 const IP_AND_UDP: u64 = 28;
 
 /// The QUIC endpoints of two nodes, with certificates like those that managers issue.
 #[derive(Debug)]
-pub struct Doors {
+pub struct Endpoints {
     client: Endpoint,
     server: Endpoint,
     accepted: mpsc::Receiver<Connection>,
 }
 
-impl Doors {
+impl Endpoints {
     /// Binds both endpoints. Like all methods here, it needs a tokio runtime.
     pub fn open() -> Result<Self> {
         let ca = Ca::create(CLUSTER, SystemTime::now())?;
-        let (client, server) = (door(&ca, "n1")?, door(&ca, SERVER)?);
+        let client = door(&ca, "n1")?;
+        let server = door(&ca, SERVER)?;
         let (sender, accepted) = mpsc::channel(1);
         let handler = move |connection: Connection| {
             let sender = sender.clone();
@@ -50,7 +51,10 @@ impl Doors {
     }
 
     async fn connect(&mut self, address: SocketAddr) -> Result<[Connection; 2]> {
-        let here = self.client.connect(address, SERVER, ALPN, PATIENCE).await?;
+        let here = self
+            .client
+            .connect(address, SERVER, ALPN, WAIT_LIMIT)
+            .await?;
         let there = self
             .accepted
             .recv()
@@ -84,7 +88,9 @@ impl Doors {
         let ends = [self.client.local_addr()?, self.server.local_addr()?];
         let relaying = tokio::spawn(carry(relay, ends, one_way));
         let begin = Instant::now();
-        self.client.connect(address, SERVER, ALPN, PATIENCE).await?;
+        self.client
+            .connect(address, SERVER, ALPN, WAIT_LIMIT)
+            .await?;
         let time = begin.elapsed();
         relaying.abort();
         Ok(time.as_secs_f64() / (2 * one_way).as_secs_f64())
@@ -104,7 +110,8 @@ impl Doors {
 fn door(ca: &Ca, node: &str) -> Result<Endpoint> {
     let key = NodeKey::generate()?;
     let day = Duration::from_secs(24 * 3_600);
-    let (csr, now) = (key.csr()?, SystemTime::now());
+    let csr = key.csr()?;
+    let now = SystemTime::now();
     let chain = ca.issue(&csr, node, Role::Worker, CLUSTER, day, now)?;
     let identity = NodeIdentity::from_pem(&chain, key, ca.root_pem())?;
     Ok(Endpoint::bind(ANY_PORT, Credentials::new(identity)?)?)
@@ -114,7 +121,8 @@ fn door(ca: &Ca, node: &str) -> Result<Endpoint> {
 async fn carry(relay: Arc<UdpSocket>, ends: [SocketAddr; 2], delay: Duration) {
     let mut packet = vec![0; 2_000];
     while let Ok((length, from)) = relay.recv_from(&mut packet).await {
-        let (relay, packet) = (relay.clone(), packet[..length].to_vec());
+        let relay = relay.clone();
+        let packet = packet[..length].to_vec();
         let to = ends[usize::from(from == ends[0])];
         let due = Instant::now() + delay;
         tokio::spawn(async move {

@@ -17,7 +17,7 @@ mod world;
 
 pub use cost::{HANDSHAKE_BYTES, HANDSHAKE_ROUND_TRIPS, Transport};
 pub use dice::Dice;
-pub use handshake::Doors;
+pub use handshake::Endpoints;
 pub use machine::{Act, Machine, Packet, Told};
 pub use memberlist::Memberlist;
 pub use scenario::{Detection, Kind, Stops, crashes, idle_bytes, quantile, spreads, watch};

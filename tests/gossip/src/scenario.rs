@@ -49,7 +49,7 @@ pub fn crashes<M: Kind>(
     seed: u64,
     crashed: usize,
     pause: u64,
-    patience: u64,
+    time_limit: u64,
 ) -> Vec<Detection> {
     let mut world = network::<M>(count, path, seed);
     let mut dice = Dice::new(seed ^ 0xc4a5);
@@ -63,7 +63,7 @@ pub fn crashes<M: Kind>(
         when.push((node, world.now));
         world.run_for(pause / 2 + dice.below(pause.max(1)));
     }
-    world.run_for(patience);
+    world.run_for(time_limit);
     let living = (0..count).filter(|it| !world.is_crashed(*it)).count();
     let judge = |(node, at): &(usize, u64)| {
         let verdicts = world
@@ -88,17 +88,18 @@ pub fn spreads<M: Kind>(
     path: impl Into<Path>,
     seed: u64,
     changes: usize,
-    patience: u64,
+    time_limit: u64,
 ) -> Vec<Option<u64>> {
     let mut world = network::<M>(count, path, seed);
     let mut dice = Dice::new(seed ^ 0x5b3d);
     let spread = |_| {
         world.told.clear();
-        let (node, at) = (dice.below(count as u64) as usize, world.now);
+        let node = dice.below(count as u64) as usize;
+        let at = world.now;
         world.change(node);
         let mut heard = 0;
         let mut seen = 0;
-        while heard < count - 1 && world.now < at + patience {
+        while heard < count - 1 && world.now < at + time_limit {
             world.run_for(SECOND / 20);
             let new = &world.told[seen..];
             heard += new.iter().filter(|it| it.2 == Told::Changed(node)).count();

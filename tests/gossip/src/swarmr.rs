@@ -105,8 +105,8 @@ impl Machine for Swarmr {
         self.changes += 1;
         let task = TaskId(self.changes);
         // This fails only beyond a node's limit of facts, which no scenario reaches.
-        let said = self.gossip.set(now, Fact::Task(task, Phase::Serving));
-        debug_assert!(said.is_ok());
+        let output = self.gossip.set(now, Fact::Task(task, Phase::Serving));
+        debug_assert!(output.is_ok());
         self.acts(acts);
     }
 }

@@ -264,7 +264,8 @@ impl<M: Machine> World<M> {
     }
 
     fn arrive(&mut self, to: usize, from: usize, packet: M::Packet) {
-        let (transport, now) = (self.network.transport, self.now);
+        let transport = self.network.transport;
+        let now = self.now;
         self.nodes[to].wire.receive(transport, now, from);
         self.input(to, |machine, now, acts| {
             machine.receive(now, from, packet, acts);
@@ -295,8 +296,10 @@ impl<M: Machine> World<M> {
 
     fn send(&mut self, from: usize, to: usize, packet: M::Packet) {
         let there = self.reach(from, to) && !self.is_crashed(to);
-        let (transport, now) = (self.network.transport, self.now);
-        let (bytes, reliable) = (packet.bytes(), packet.reliable());
+        let transport = self.network.transport;
+        let now = self.now;
+        let bytes = packet.bytes();
+        let reliable = packet.reliable();
         let wire = &mut self.nodes[from].wire;
         let opened = wire.send(transport, now, to, bytes, reliable, there);
         if !there {
@@ -351,9 +354,10 @@ impl<M: Machine> World<M> {
             return measured[self.dice.below(measured.len() as u64) as usize];
         }
         let queued = -250.0 * (1.0 - self.dice.share()).ln();
-        let slow = match self.dice.happens(0.01) {
-            true => self.dice.below(10_000),
-            false => 0,
+        let slow = if self.dice.happens(0.01) {
+            self.dice.below(10_000)
+        } else {
+            0
         };
         250 + queued as u64 + slow
     }

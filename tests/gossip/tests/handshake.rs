@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use gossipsim::{Doors, HANDSHAKE_BYTES, HANDSHAKE_ROUND_TRIPS};
+use gossipsim::{Endpoints, HANDSHAKE_BYTES, HANDSHAKE_ROUND_TRIPS};
 
 #[tokio::test]
 async fn a_handshake_has_as_many_bytes_as_the_simulation_charges() {
-    let bytes = Doors::open().unwrap().bytes().await.unwrap();
+    let bytes = Endpoints::open().unwrap().bytes().await.unwrap();
     for (measured, charged) in bytes.into_iter().zip(HANDSHAKE_BYTES) {
         assert!(
             measured.abs_diff(charged) * 10 < charged,
@@ -17,9 +17,9 @@ async fn a_handshake_has_as_many_bytes_as_the_simulation_charges() {
 
 #[tokio::test]
 async fn real_handshake_is_no_faster_than_simulated() {
-    let mut doors = Doors::open().unwrap();
+    let mut endpoints = Endpoints::open().unwrap();
     // A busy host can only increase the measurement.
     let one_way = Duration::from_millis(100);
-    let round_trips = doors.round_trips(one_way).await.unwrap();
+    let round_trips = endpoints.round_trips(one_way).await.unwrap();
     assert!(round_trips >= HANDSHAKE_ROUND_TRIPS as f64, "{round_trips}");
 }

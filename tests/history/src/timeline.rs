@@ -121,14 +121,16 @@ impl Timeline {
     }
 
     fn unlink(&mut self, place: usize) {
-        let (previous, next) = (self.previous[place], self.next[place]);
+        let previous = self.previous[place];
+        let next = self.next[place];
         self.next[previous] = next;
         self.previous[next] = previous;
     }
 
     /// Reinserts a position between the neighbours that it had when it was removed.
     fn link(&mut self, place: usize) {
-        let (previous, next) = (self.previous[place], self.next[place]);
+        let previous = self.previous[place];
+        let next = self.next[place];
         self.next[previous] = place;
         self.previous[next] = place;
     }

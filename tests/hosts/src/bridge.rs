@@ -46,7 +46,8 @@ impl Bridge {
         }
         for subnet in &bridge.subnets {
             let router = in_subnet(*subnet, ROUTER);
-            let (device, mac) = (device(router), mac(router));
+            let device = device(router);
+            let mac = mac(router);
             bridge.ip(&format!(
                 "link add {device} address {mac} type bridge; \
                  ip addr add {router}/24 dev {device}; ip link set {device} up"
@@ -78,7 +79,8 @@ impl Bridge {
             to.pid(),
             device(address)
         ))?;
-        let (router, address6) = (gateway(address), beside(address));
+        let router = gateway(address);
+        let address6 = beside(address);
         let mut script = format!(
             "ip link set lo up; ip addr add {address}/24 dev eth0; \
              ip addr add {address6}/64 dev eth0 nodad; ip link set eth0 up; \

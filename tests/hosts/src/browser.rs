@@ -16,7 +16,7 @@ use crate::wait::eventually;
 /// Timeout for one driver command, long enough for a slow machine.
 const DEADLINE: Duration = Duration::from_secs(120);
 /// Timeout for a page to show the expected content.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 /// One browser window, closed on drop. `tests/page/prepare browser` installs its dependencies.
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl Browser {
 
     /// Waits until `text` is on the page.
     pub fn shows(&self, text: &str) -> Result<()> {
-        eventually(&format!("{text:?} is seen"), PATIENCE, || {
+        eventually(&format!("{text:?} is seen"), WAIT_LIMIT, || {
             let page = self.run("return document.body.innerText")?;
             let page = page.as_str().unwrap_or_default();
             ensure!(page.contains(text), "{page}");
@@ -204,10 +204,10 @@ impl Driver {
             .stderr(Stdio::null())
             .spawn()
             .context("start chromedriver")?;
-        let said = process.stdout.take().context("no output")?;
+        let output = process.stdout.take().context("no output")?;
         let mut driver = Self {
             process,
-            said: BufReader::new(said),
+            said: BufReader::new(output),
             port: 0,
         };
         let mut line = String::new();

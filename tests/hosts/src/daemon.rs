@@ -149,7 +149,8 @@ impl Host {
         self.docker_on_swarmr(&["network", "create", "-d", "overlay", "app"])?
             .ok()?;
         let create = "service create --detach --no-resolve-image --name web --network app";
-        let (port, replicas) = (format!("{WEB_PORT}:80"), replicas.to_string());
+        let port = format!("{WEB_PORT}:80");
+        let replicas = replicas.to_string();
         let mut words: Vec<&str> = create.split(' ').collect();
         words.extend(["--publish", &port, "--replicas", &replicas, IMAGE_WEB_1]);
         self.docker_on_swarmr(&words)?.ok().map(drop)

@@ -63,9 +63,10 @@ impl Host {
             "--pidfile=/run/docker.pid",
             "--host=unix:///run/docker.sock",
             "--log-level=warn",
-            match config["features"]["containerd-snapshotter"] == true {
-                true => "--storage-driver=overlayfs",
-                false => "--storage-driver=overlay2",
+            if config["features"]["containerd-snapshotter"] == true {
+                "--storage-driver=overlayfs"
+            } else {
+                "--storage-driver=overlay2"
             },
             // A test host must not use the systemd of the underlying machine.
             "--exec-opt=native.cgroupdriver=cgroupfs",

@@ -105,7 +105,8 @@ impl<S: Read> Connection<S> {
         let first = self.line()?;
         let status = first.split(' ').nth(1).and_then(|word| word.parse().ok());
         let status: u16 = status.with_context(|| format!("no HTTP answer: {first:?}"))?;
-        let (mut length, mut chunked) = (None, false);
+        let mut length = None;
+        let mut chunked = false;
         loop {
             let line = self.line()?;
             let Some((name, value)) = line.split_once(':') else {

@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Timeout for a response, after which the next manager is tried.
 const DEADLINE: Duration = Duration::from_secs(20);
 /// Timeout for a follower to catch up.
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_LIMIT: Duration = Duration::from_secs(120);
 
 /// Writes new objects through each manager in turn until it is dropped.
 #[derive(Debug)]
@@ -36,7 +36,8 @@ impl Ledger {
     #[must_use]
     pub fn start(managers: Vec<Api>, name: &str) -> Self {
         let shared = Arc::new(Shared::default());
-        let (writes, name) = (Arc::clone(&shared), name.to_owned());
+        let writes = Arc::clone(&shared);
+        let name = name.to_owned();
         Self {
             writer: Some(thread::spawn(move || writes.write(&managers, &name))),
             shared,
@@ -48,7 +49,7 @@ impl Ledger {
     pub fn audit(&self, managers: &[Api]) -> Result<usize> {
         let promised = self.shared.promised();
         for manager in managers {
-            eventually("no write is lost", PATIENCE, || {
+            eventually("no write is lost", WAIT_LIMIT, || {
                 let missing = manager.missing_configs(&promised)?;
                 ensure!(
                     missing.is_empty(),

@@ -101,15 +101,15 @@ impl<'a> End<'a> {
         // Warm up the path.
         self.run(&format!("ping -c 20 -i 0.01 -q {}", to.address))?;
         // Send one at a time, because on a slow machine they would queue behind each other.
-        let said = self.run(&format!("ping -A -w 3 -q {}", to.address))?;
-        let ping_us = average_us(&said)?;
-        let said = self.run(&format!(
+        let output = self.run(&format!("ping -A -w 3 -q {}", to.address))?;
+        let ping_us = average_us(&output)?;
+        let output = self.run(&format!(
             "iperf3 --client {} --port {PORT} --time {SECONDS} --json",
             to.address
         ))?;
-        let said: Value = serde_json::from_str(&said).context("iperf3's report")?;
-        let bits = said["end"]["sum_received"]["bits_per_second"].as_f64();
-        let bits = bits.with_context(|| format!("no rate in {said}"))?;
+        let output: Value = serde_json::from_str(&output).context("iperf3's report")?;
+        let bits = output["end"]["sum_received"]["bits_per_second"].as_f64();
+        let bits = bits.with_context(|| format!("no rate in {output}"))?;
         ensure!(bits > 0.0, "no data was received");
         Ok(Link {
             gigabits: bits / 1e9,
@@ -119,10 +119,10 @@ impl<'a> End<'a> {
 }
 
 /// Parses the average from ping's last line: `rtt min/avg/max/mdev = 0.020/0.031/0.100/0.010 ms`.
-fn average_us(said: &str) -> Result<f64> {
-    let times = said.rsplit_once(" = ").map(|(_, times)| times);
+fn average_us(output: &str) -> Result<f64> {
+    let times = output.rsplit_once(" = ").map(|(_, times)| times);
     let average = times.and_then(|times| times.split('/').nth(1));
-    let average = average.with_context(|| format!("no times in {said:?}"))?;
+    let average = average.with_context(|| format!("no times in {output:?}"))?;
     Ok(average.parse::<f64>()? * 1000.0)
 }
 
@@ -132,8 +132,8 @@ mod tests {
 
     #[test]
     fn average_is_parsed_from_ping_output() {
-        let said = "20 packets transmitted\nrtt min/avg/max/mdev = 0.020/0.031/0.100/0.010 ms";
-        assert!((average_us(said).unwrap() - 31.0).abs() < 0.001);
+        let output = "20 packets transmitted\nrtt min/avg/max/mdev = 0.020/0.031/0.100/0.010 ms";
+        assert!((average_us(output).unwrap() - 31.0).abs() < 0.001);
         assert!(average_us("no answer").is_err());
     }
 }

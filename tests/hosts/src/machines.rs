@@ -73,8 +73,8 @@ impl Machines {
     /// Returns the real seconds per second on the machines' clocks. It is above 1 if they are
     /// emulated.
     pub fn slowdown(&self) -> Result<f64> {
-        let said = std::fs::read_to_string(self[0].folder.with_file_name("slowdown"));
-        Ok(said.context("the machines' slowdown")?.trim().parse()?)
+        let output = std::fs::read_to_string(self[0].folder.with_file_name("slowdown"));
+        Ok(output.context("the machines' slowdown")?.trim().parse()?)
     }
 
     /// Returns the client outside the cluster.

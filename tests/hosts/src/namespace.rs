@@ -56,18 +56,18 @@ impl Namespace {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         let mut child = command.spawn().context("start unshare")?;
-        let mut said = String::new();
+        let mut text = String::new();
         let stdout = child
             .stdout
             .take()
             .context("the namespace's output is piped")?;
-        BufReader::new(stdout).read_line(&mut said)?;
+        BufReader::new(stdout).read_line(&mut text)?;
         let parent = i32::try_from(child.id()).context("process id")?;
         let first = descendants(parent)
             .into_iter()
             .find(|process| process.is_child_of(parent));
         match first {
-            Some(first) if said.trim() == "ready" => Ok(Self {
+            Some(first) if text.trim() == "ready" => Ok(Self {
                 child,
                 holder: first.pid,
                 kinds,
@@ -75,8 +75,8 @@ impl Namespace {
             _ => {
                 let _ = child.kill();
                 let output = child.wait_with_output()?;
-                let said = String::from_utf8_lossy(&output.stderr);
-                bail!("no new namespaces (root?): {}", said.trim())
+                let text = String::from_utf8_lossy(&output.stderr);
+                bail!("no new namespaces (root?): {}", text.trim())
             }
         }
     }

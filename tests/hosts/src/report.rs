@@ -75,7 +75,8 @@ impl Row {
     fn line(&self, value: f64, peer: Option<(&str, f64)>) -> String {
         let mut sorted = self.samples.clone();
         sorted.sort_by(f64::total_cmp);
-        let (least, most) = (sorted.first(), sorted.last());
+        let least = sorted.first();
+        let most = sorted.last();
         let range = least.zip(most).map_or(String::new(), |(least, most)| {
             format!(" ({least:.2} to {most:.2})")
         });

@@ -71,13 +71,15 @@ struct Groups {
 
 impl Groups {
     fn new() -> Result<Self> {
-        let (root, claim) = (Path::new(ROOT), Claim::new()?);
+        let root = Path::new(ROOT);
+        let claim = Claim::new()?;
         let is_unified = root.join("cgroup.controllers").is_file();
-        let folders = match is_unified {
-            true => vec![root.join(claim.name())],
-            false => SEPARATE
+        let folders = if is_unified {
+            vec![root.join(claim.name())]
+        } else {
+            SEPARATE
                 .map(|controller| root.join(controller).join(claim.name()))
-                .to_vec(),
+                .to_vec()
         };
         let groups = Self { claim, folders };
         for folder in &groups.folders {

@@ -45,7 +45,8 @@ impl Api {
 
     /// Creates a config of 256 bytes. Fails unless the write is acknowledged.
     pub fn create_config(&self, name: &str) -> Result<()> {
-        let (path, body) = ("/configs/create", config_body(name));
+        let path = "/configs/create";
+        let body = config_body(name);
         let reply = self.send("POST", path, "application/json", &body)?;
         ensure!(
             reply.status == 201,

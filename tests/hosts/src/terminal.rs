@@ -46,14 +46,15 @@ impl Terminal {
         // The `Command` holds the child's side of the terminal open.
         drop(command);
         let said = Arc::new(Mutex::new(String::new()));
-        let (mut screen, heard) = (keys.try_clone()?, said.clone());
+        let mut screen = keys.try_clone()?;
+        let received = said.clone();
         thread::spawn(move || {
             let mut piece = [0; 4096];
             // Reading fails once no process has the terminal open.
             while let Ok(length @ 1..) = screen.read(&mut piece) {
                 let text = String::from_utf8_lossy(&piece[..length]);
-                let mut heard = heard.lock().unwrap_or_else(PoisonError::into_inner);
-                heard.push_str(&text);
+                let mut received = received.lock().unwrap_or_else(PoisonError::into_inner);
+                received.push_str(&text);
             }
         });
         Ok(Self {
@@ -75,15 +76,15 @@ impl Terminal {
     /// Returns all output so far.
     #[must_use]
     pub fn said(&self) -> String {
-        let said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
-        said.clone()
+        let output = self.said.lock().unwrap_or_else(PoisonError::into_inner);
+        output.clone()
     }
 
     /// Waits until the output contains `text`.
     pub fn wait_for(&self, text: &str, limit: Duration) -> Result<()> {
         eventually(&format!("{text:?} at the terminal"), limit, || {
-            let said = self.said();
-            ensure!(said.contains(text), "the output is {said:?}");
+            let output = self.said();
+            ensure!(output.contains(text), "the output is {output:?}");
             Ok(())
         })
     }

@@ -39,7 +39,8 @@ impl Window {
             sent: samples.len(),
             ..Self::default()
         };
-        let (mut took, mut failed_at) = (Vec::new(), Vec::new());
+        let mut took = Vec::new();
+        let mut failed_at = Vec::new();
         for sample in samples {
             match sample.answer {
                 Ok(reply) => {

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use testhosts::{Host, Hosts, Setup, Terminal, eventually, unpacked};
 
-use crate::real::{PATIENCE, form, init, serve};
+use crate::real::{WAIT_LIMIT, form, init, serve};
 
 #[test]
 fn python_programs_and_prometheus_know_their_way() {
@@ -31,14 +31,14 @@ fn file(name: &str) -> String {
 fn python(host: &Host) -> Result<()> {
     let socket = "DOCKER_HOST=unix:///run/swarmr/docker.sock";
     let words = ["env", socket, "/usr/bin/python3", &file("docker_py.py")];
-    let said = host.run(&words)?.ok()?;
-    ensure!(said.contains("as it should be"), "{said}");
+    let output = host.run(&words)?.ok()?;
+    ensure!(output.contains("as it should be"), "{output}");
     Ok(())
 }
 
 /// Checks a node's metrics with `promtool`.
 fn judged(host: &Host) -> Result<()> {
-    let told = eventually("both tasks are reported", PATIENCE, || {
+    let told = eventually("both tasks are reported", WAIT_LIMIT, || {
         let told = host.get(([127, 0, 0, 1], 9324), "/metrics")?.text();
         let line = "swarmr_service_tasks_running{service=\"web\"} 2\n";
         ensure!(told.contains(line), "{told}");
@@ -70,7 +70,7 @@ fn prometheus(host: &Host) -> Result<()> {
         "--web.listen-address=127.0.0.1:9090",
     ];
     let running = Terminal::run(host, &words, (24, 500))?;
-    let found = eventually("everything is found", PATIENCE, || found(host));
+    let found = eventually("everything is found", WAIT_LIMIT, || found(host));
     found.with_context(|| running.said())
 }
 

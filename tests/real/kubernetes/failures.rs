@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use testhosts::{Hosts, eventually};
 
 use super::prepare;
-use crate::real::{PATIENCE, cluster};
+use crate::real::{WAIT_LIMIT, cluster};
 
 const POD: &str = r#"
 apiVersion: v1
@@ -45,12 +45,12 @@ fn run(hosts: &Hosts) -> Result<()> {
         kubectl apply -f - <<'END'{POD}END
         kubectl wait --for=condition=Ready --timeout=120s pod/app"
     ))?;
-    eventually("the pod reaches the API", PATIENCE, || sh(CALL_API))?;
+    eventually("the pod reaches the API", WAIT_LIMIT, || sh(CALL_API))?;
     sh("kubectl exec app -- touch /tmp/same-container")?;
 
     hosts[1].kill_daemon()?;
     hosts[1].start_daemon(&[])?;
-    eventually("its files follow the ConfigMap", PATIENCE, || {
+    eventually("its files follow the ConfigMap", WAIT_LIMIT, || {
         let colour = sh(
             r#"kubectl patch configmap settings -p '{"data":{"colour":"blue"}}' >&2
             kubectl exec app -- cat /settings/colour"#,
@@ -60,7 +60,7 @@ fn run(hosts: &Hosts) -> Result<()> {
     })?;
 
     hosts[0].power_off()?;
-    eventually("the pod reaches the other managers", PATIENCE, || {
+    eventually("the pod reaches the other managers", WAIT_LIMIT, || {
         sh(CALL_API)
     })?;
     sh("kubectl exec app -- test -e /tmp/same-container").map(drop)

@@ -10,7 +10,7 @@ use super::cluster::{Cluster, docker, elements};
 use super::container::{Container, Netns as _};
 use super::echo::PORT;
 use super::{Check, until};
-use crate::real::{PATIENCE, bear_restarts};
+use crate::real::{WAIT_LIMIT, bear_restarts};
 
 pub(super) const NAT: &[Check] = &[
     ("NAT with a hairpin for the worker only", |cluster| {
@@ -35,10 +35,12 @@ pub(super) const CHANGES: &[Check] = &[
 /// A cluster whose nodes advertise, and can reach each other only by, addresses that they do not have.
 pub(super) fn cluster_behind_nat() -> Result<Cluster> {
     let cluster = Cluster::unformed()?;
-    let (manager, worker) = (cluster.manager(), cluster.worker());
+    let manager = cluster.manager();
+    let worker = cluster.worker();
     set_up_nat(&cluster, worker)?;
     cluster.hosts.each(|host| host.start_daemon(&[]))?;
-    let (first, second) = (public(manager), public(worker));
+    let first = public(manager);
+    let second = public(worker);
     cluster.docker(&format!("swarm init --advertise-addr {first}"))?;
     let token = cluster.docker("swarm join-token -q worker")?;
     let join = format!("swarm join --token {token} --advertise-addr {second} {first}:2377");
@@ -53,10 +55,15 @@ fn public(host: &Host) -> Ipv4Addr {
 
 /// Makes the router a 1:1 NAT. Only `hairpin` can reach itself by its public address.
 fn set_up_nat(cluster: &Cluster, hairpin: &Host) -> Result<()> {
-    let (mut inbound, mut outbound, mut filter) = (String::new(), String::new(), String::new());
-    let (manager, worker) = (cluster.manager(), cluster.worker());
+    let mut inbound = String::new();
+    let mut outbound = String::new();
+    let mut filter = String::new();
+    let manager = cluster.manager();
+    let worker = cluster.worker();
     for (host, peer) in [(manager, worker), (worker, manager)] {
-        let (private, public, peer) = (host.address(), public(host), peer.address());
+        let private = host.address();
+        let public = public(host);
+        let peer = peer.address();
         inbound += &format!("ip daddr {public} dnat to {private}; ");
         outbound += &format!("ip saddr {private} snat to {public}; ");
         filter += &format!("ip saddr {peer} ip daddr {private} ct status & dnat == 0 drop; ");
@@ -141,7 +148,7 @@ fn followed(overlays: &Overlays, address: Ipv4Addr) -> Result<()> {
     let cluster = overlays.cluster;
     eventually(
         &format!("the worker is ready at {address}"),
-        PATIENCE,
+        WAIT_LIMIT,
         || {
             let status = &worker_node(cluster)?["Status"];
             let moved = status["Addr"] == address.to_string().as_str();

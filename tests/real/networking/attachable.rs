@@ -11,7 +11,7 @@ use super::container::{Container, Netns as _};
 use super::echo::{PORT, Server};
 use super::subnet::Subnet;
 use super::{Check, until};
-use crate::real::PATIENCE;
+use crate::real::WAIT_LIMIT;
 
 pub(super) const CHECKS: &[Check] = &[("docker run attaches to an overlay", run)];
 pub(super) const EXTENDED_CHECKS: &[Check] = &[
@@ -67,7 +67,8 @@ fn run(cluster: &Cluster) -> Result<()> {
         let automatic = Container::run(host, &format!("auto-{node}"), "--network shared")?;
         members.push((overlay.has_member(&automatic, &[])?, automatic));
 
-        let (alias, ip) = (format!("alias-{node}"), IpAddr::from([192, 168, 60, last]));
+        let alias = format!("alias-{node}");
+        let ip = IpAddr::from([192, 168, 60, last]);
         let options = format!("--network shared --network-alias {alias} --ip {ip}");
         let fixed = Container::run(host, &format!("fixed-{node}"), &options)?;
         let address = overlay.has_member(&fixed, &[&alias])?;
@@ -95,10 +96,8 @@ fn run(cluster: &Cluster) -> Result<()> {
 fn connect(cluster: &Cluster) -> Result<()> {
     let overlay = Overlay::create(cluster, "joined", "--subnet 192.168.61.0/24")?;
     for (host, last) in cluster.hosts.iter().zip([200, 201]) {
-        let (name, ip) = (
-            format!("late-{}", host.name()),
-            IpAddr::from([192, 168, 61, last]),
-        );
+        let name = format!("late-{}", host.name());
+        let ip = IpAddr::from([192, 168, 61, last]);
         let container = Container::run(host, &name, "")?;
         let connect = format!("network connect --alias guest --ip {ip} joined {name}");
         docker(host, &connect)?.ok()?;
@@ -118,10 +117,8 @@ fn connect(cluster: &Cluster) -> Result<()> {
 fn compose(cluster: &Cluster) -> Result<()> {
     let overlay = Overlay::create(cluster, "external", "")?;
     for host in cluster.hosts.iter() {
-        let (name, alias) = (
-            format!("project-{}-1", host.name()),
-            format!("app-{}", host.name()),
-        );
+        let name = format!("project-{}-1", host.name());
+        let alias = format!("app-{}", host.name());
         docker(host, "network create project_default")?.ok()?;
         compose_up(host, &name, &json!({"Aliases": [name, alias]}))?;
         let container = Container::running(host, &name)?;
@@ -201,7 +198,7 @@ fn engine_restart(cluster: &Cluster) -> Result<()> {
     worker.stop_engine()?;
     worker.start_engine()?;
     let restarted = |name: &str| {
-        eventually("the container restarts", PATIENCE, || {
+        eventually("the container restarts", WAIT_LIMIT, || {
             Container::running(worker, name)
         })
     };

@@ -11,7 +11,7 @@ use super::container::Container;
 use super::subnet::Subnet;
 use super::upstream::Upstream;
 use super::{Revert, until};
-use crate::real::{PATIENCE, init, join_as};
+use crate::real::{WAIT_LIMIT, init, join_as};
 
 /// The hosts' DNS server, at the address that it has in many clouds.
 pub(super) const RESOLVER: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 2);
@@ -207,7 +207,7 @@ impl Cluster {
 
     /// Waits until `swarmr status` reports a problem that mentions all of `words`.
     pub(super) fn reports_problem(&self, words: &[&str]) -> Result<()> {
-        eventually(&format!("status mentions {words:?}"), PATIENCE, || {
+        eventually(&format!("status mentions {words:?}"), WAIT_LIMIT, || {
             let problems = self.problems()?;
             let matches = |problem: &String| words.iter().all(|word| problem.contains(word));
             ensure!(problems.iter().any(matches), "problems: {problems:?}");
@@ -217,7 +217,7 @@ impl Cluster {
 
     /// Waits until neither `swarmr status` nor `swarmr network doctor` finds a fault.
     pub(super) fn reports_health(&self) -> Result<()> {
-        eventually("the cluster is reported healthy", PATIENCE, || {
+        eventually("the cluster is reported healthy", WAIT_LIMIT, || {
             let problems = self.problems()?;
             ensure!(problems.is_empty(), "problems: {problems:?}");
             swarmr(self.manager(), "network doctor --dry-run")?.ok()

@@ -12,7 +12,7 @@ use super::dns::{self, Response};
 use super::echo::{self, Protocol};
 use super::subnet::Subnet;
 use super::until;
-use crate::real::PATIENCE;
+use crate::real::WAIT_LIMIT;
 
 /// A network namespace in which the test can open sockets.
 pub(super) trait Netns: Sync {
@@ -65,7 +65,7 @@ impl<'a> Container<'a> {
     /// Waits for a running container of a service on `host`.
     pub(super) fn task(host: &'a Host, service: &str) -> Result<Self> {
         let what = format!("{service} runs on {}", host.name());
-        eventually(&what, PATIENCE, || {
+        eventually(&what, WAIT_LIMIT, || {
             let running = host.service_containers(service)?;
             Self::running(host, running.first().context("no container")?)
         })
@@ -153,7 +153,8 @@ impl<'a> Container<'a> {
 
     /// Waits until `name` resolves to exactly `expected`, which is sorted.
     pub(super) fn resolves(&self, name: &str, expected: &[IpAddr]) -> Result<()> {
-        let (container, host) = (&self.name, self.host.name());
+        let container = &self.name;
+        let host = self.host.name();
         until(
             &format!("{name} is {expected:?} in {container} on {host}"),
             || {

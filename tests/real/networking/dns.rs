@@ -125,7 +125,8 @@ impl<'a> Reader<'a> {
     fn records(&mut self, count: u16) -> Option<Vec<Record>> {
         let record = |_| {
             self.skip_name()?;
-            let (record_type, _class) = (self.number()?, self.number()?);
+            let record_type = self.number()?;
+            let _class = self.number()?;
             let ttl = u32::from_be_bytes(self.bytes()?);
             let length = self.number()?;
             Some(Record {

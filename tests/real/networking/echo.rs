@@ -83,7 +83,8 @@ impl Server {
             reply
         };
         let reply_udp = reply.clone();
-        let (mut segment, mut datagram) = ([0; 512], [0; 512]);
+        let mut segment = [0; 512];
+        let mut datagram = [0; 512];
         let tcp = Poller::start(move || {
             let Ok((mut stream, from)) = tcp.accept() else {
                 return false;

@@ -25,8 +25,11 @@ const FOURTH: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 5);
 
 /// Only the worker's engine has a `dns` setting.
 fn precedence(cluster: &Cluster) -> Result<()> {
-    let (client, worker) = (cluster.hosts.client(), cluster.worker());
-    let (of_engine, of_service, of_node) = (SECOND, THIRD, FOURTH);
+    let client = cluster.hosts.client();
+    let worker = cluster.worker();
+    let of_engine = SECOND;
+    let of_service = THIRD;
+    let of_node = FOURTH;
     let _servers = [
         Upstream::start(client, of_engine)?,
         Upstream::start(client, of_service)?,
@@ -63,8 +66,11 @@ fn precedence(cluster: &Cluster) -> Result<()> {
 }
 
 fn order(cluster: &Cluster) -> Result<()> {
-    let (client, manager) = (cluster.hosts.client(), cluster.manager());
-    let (slow, fast, silent) = (SECOND, THIRD, FOURTH);
+    let client = cluster.hosts.client();
+    let manager = cluster.manager();
+    let slow = SECOND;
+    let fast = THIRD;
+    let silent = FOURTH;
     let _slow = Upstream::with(client, slow, Behaviour::Answer(Duration::from_millis(100)))?;
     let _silent = Upstream::with(client, silent, Behaviour::Ignore)?;
     let second = Upstream::start(client, fast)?;
@@ -125,7 +131,8 @@ fn unchanged(cluster: &Cluster) -> Result<()> {
 
 /// Waits until `server` answers the task's queries. Each attempt uses a new name to bypass caches.
 fn forwards_to(task: &Container, server: Ipv4Addr) -> Result<()> {
-    let (name, host) = (&task.name, task.host.name());
+    let name = &task.name;
+    let host = task.host.name();
     until(&format!("{name} on {host} uses {server}"), || {
         let found = task.resolve(&format!("n{}.example", rand::random::<u64>()))?;
         ensure!(found == [server], "answered by {found:?}");

@@ -31,7 +31,8 @@ const DATA_PATH_PORTS: [u16; 2] = [4789, 2378];
 const HOST_GATEWAY: &str = "--host node:host-gateway";
 
 fn own_node(cluster: &Cluster) -> Result<()> {
-    let (manager, worker) = (cluster.manager(), cluster.worker());
+    let manager = cluster.manager();
+    let worker = cluster.worker();
     cluster.overlay("callers", "--ipv6")?;
     cluster.overlay("callees", "")?;
     cluster.overlay("sealed", "--internal --ipv6")?;
@@ -67,7 +68,8 @@ fn own_node(cluster: &Cluster) -> Result<()> {
     let sealed = Container::task(manager, "sealed")?;
     let stacked = Container::task(manager, "extra_hosts")?;
 
-    let (address, gateway) = (manager.address(), caller.hosts_entry("node")?);
+    let address = manager.address();
+    let gateway = caller.hosts_entry("node")?;
     let node = [
         Destination::echo("its node", address, NODE_PORT, &program),
         Destination::echo("its node", manager.address6(), NODE_PORT, &program),
@@ -124,7 +126,8 @@ fn data_path_ports(cluster: &Cluster) -> Result<()> {
                 ensure!(counted(host, "control")? > before, "none was counted");
                 Ok(())
             })?;
-            let (leaked, from) = (counted(host, "leaked")?, sender.host.name());
+            let leaked = counted(host, "leaked")?;
+            let from = sender.host.name();
             ensure!(
                 leaked == 0,
                 "{leaked} probes of a task on {from} reached {}",
@@ -166,7 +169,8 @@ fn counted(host: &Host, counter: &str) -> Result<u64> {
 }
 
 fn setting(cluster: &Cluster) -> Result<()> {
-    let (manager, worker) = (cluster.manager(), cluster.worker());
+    let manager = cluster.manager();
+    let worker = cluster.worker();
     cluster.overlay("guests", "")?;
     cluster.service(
         "guest",

@@ -18,7 +18,8 @@ pub(super) const CHECKS: &[Check] = &[
 ];
 
 fn isolated(cluster: &Cluster) -> Result<()> {
-    let (manager, client) = (cluster.manager(), cluster.hosts.client());
+    let manager = cluster.manager();
+    let client = cluster.hosts.client();
     // Each network has a server on the manager and a member on the worker.
     for (network, options) in [("red", ""), ("blue", ""), ("inner", "--internal")] {
         cluster.overlay(network, &format!("--ipv6 {options}"))?;
@@ -134,7 +135,8 @@ impl<'a> Network<'a> {
         let name = self.name;
         let mut destinations = Vec::new();
         for (kind, prefix) in [("VIP", ""), ("task", "tasks.")] {
-            let (label, dns) = (format!("{name}'s {kind}"), format!("{prefix}{name}-server"));
+            let label = format!("{name}'s {kind}");
+            let dns = format!("{prefix}{name}-server");
             for address in [self.local.lookup(&dns)?, self.local.lookup6(&dns)?] {
                 destinations.push(Destination::echo(&label, address, PORT, &self.server));
             }

@@ -161,7 +161,8 @@ fn run(create: fn() -> Result<Cluster>, groups: &[&[Check]]) {
     }
     println!("{}", cluster.hosts.logs());
     drop(cluster);
-    let (failed, all) = (failures.len(), checks.len());
+    let failed = failures.len();
+    let all = checks.len();
     let summary = format!(
         "{failed} of {all} checks failed:\n{}",
         failures.join("\n\n")

@@ -9,7 +9,7 @@ use super::cluster::Cluster;
 use super::container::Container;
 use super::echo::PORT;
 use super::matrix::{Destination, Matrix};
-use crate::real::PATIENCE;
+use crate::real::WAIT_LIMIT;
 
 pub(super) const CHECKS: &[Check] = &[
     ("Swarm's names resolve on every node", swarm_names),
@@ -25,8 +25,10 @@ fn swarm_names(cluster: &Cluster) -> Result<()> {
     cluster.service("client", "--mode global --network back --network front")?;
     let mq = Container::task(cluster.worker(), "mq")?;
     let clients = cluster.tasks("client")?;
-    let (front, back) = (cluster.subnet("front")?, cluster.subnet("back")?);
-    let (vip, task) = (cluster.vips("mq")?, [mq.address_in(front)?]);
+    let front = cluster.subnet("front")?;
+    let back = cluster.subnet("back")?;
+    let vip = cluster.vips("mq")?;
+    let task = [mq.address_in(front)?];
 
     let service_names = ["mq", "queue"].map(|name| (name, &vip[..]));
     let task_names = [
@@ -95,17 +97,16 @@ fn own_stack(cluster: &Cluster) -> Result<()> {
 
 /// A task stays unhealthy until the test creates a file in it.
 fn starting(cluster: &Cluster) -> Result<()> {
-    let (manager, worker) = (cluster.manager(), cluster.worker());
+    let manager = cluster.manager();
+    let worker = cluster.worker();
     cluster.overlay("quorum", "")?;
     let options = "--network quorum --hostname 'es-{{.Task.ID}}' --update-order start-first \
                    --health-cmd 'ls /tmp/ready' --health-interval 1s --health-retries 1000";
     cluster.service_on(worker, "es", options)?;
     cluster.service_on(manager, "peer", "--network quorum")?;
     let subnet = cluster.subnet("quorum")?;
-    let (first, peer) = (
-        Container::task(worker, "es")?,
-        Container::task(manager, "peer")?,
-    );
+    let first = Container::task(worker, "es")?;
+    let peer = Container::task(manager, "peer")?;
     let address = [first.address_in(subnet)?];
     let server = first.listen(PORT)?;
     for client in [&peer, &first] {
@@ -135,7 +136,7 @@ fn starting(cluster: &Cluster) -> Result<()> {
 
     // During the update the slot has a serving task and a starting one.
     cluster.docker("service update --detach --no-resolve-image --force es")?;
-    let second = eventually("the replacement starts", PATIENCE, || {
+    let second = eventually("the replacement starts", WAIT_LIMIT, || {
         let running = worker.service_containers("es")?;
         let new = running.iter().find(|id| **id != first.id);
         Container::running(worker, new.context("no new container")?)

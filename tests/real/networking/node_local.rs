@@ -49,7 +49,8 @@ fn predefined(cluster: &Cluster) -> Result<()> {
             "{client}: the task on host has {addresses:?}"
         );
 
-        let (bridged, both) = (task("bridge")?, task("both")?);
+        let bridged = task("bridge")?;
+        let both = task("both")?;
         let _server = both.listen(PORT)?;
         bridged.reaches(both.address_in(bridge)?, PORT)?;
         both.resolves(
@@ -64,7 +65,8 @@ fn bridges(cluster: &Cluster) -> Result<()> {
     let subnets = ["192.168.101.0/24", "192.168.102.0/24"];
     // The tasks of the first client run on the manager, those of the second on the worker.
     for (index, (client, cli)) in CLIENTS.into_iter().enumerate() {
-        let (manager, host) = (cluster.manager(), &cluster.hosts[index]);
+        let manager = cluster.manager();
+        let host = &cluster.hosts[index];
         let subnet = subnets[index];
         let config = format!("network create --config-only --subnet {subnet} {client}-config");
         for node in cluster.hosts.iter() {
@@ -146,7 +148,8 @@ fn on_the_lan(cluster: &Cluster, cli: Cli, driver: &str, first: u8) -> Result<()
 /// range, which starts at host number `first`.
 fn create_lan(cluster: &Cluster, cli: Cli, driver: &str, first: u8) -> Result<Vec<Subnet>> {
     let ranges = cluster.hosts.each(|host| {
-        let (third, gateway) = (host.address().octets()[2], host.gateway());
+        let third = host.address().octets()[2];
+        let gateway = host.gateway();
         let range = format!("10.0.{third}.{first}/28");
         let create = format!(
             "network create --config-only --subnet 10.0.{third}.0/24 --gateway {gateway} \

@@ -32,7 +32,9 @@ fn loses(source: &impl Netns, to: (std::net::IpAddr, u16)) -> Result<()> {
 }
 
 fn ingress(cluster: &Cluster) -> Result<()> {
-    let (manager, worker, outside) = (cluster.manager(), cluster.worker(), cluster.hosts.client());
+    let manager = cluster.manager();
+    let worker = cluster.worker();
+    let outside = cluster.hosts.client();
     cluster.overlay("mesh", "--ipv6")?;
     run(cluster, "namespace create shop")?;
     run(cluster, "namespace create ops --label role=monitoring")?;
@@ -54,13 +56,16 @@ fn ingress(cluster: &Cluster) -> Result<()> {
         &format!("--network mesh --label tier=db {ports}"),
     )?;
     let db = Container::task(worker, "shop_db")?;
-    let (server, other_server) = (db.listen(PORT)?, db.listen(OTHER_PORT)?);
+    let server = db.listen(PORT)?;
+    let other_server = db.listen(OTHER_PORT)?;
     run(
         cluster,
         "selector create shop_store --selector tier=db --network mesh --port 80:7000,name=t --port 80:7000/udp,name=u",
     )?;
-    let (web, batch) = (cluster.tasks("shop_web")?, cluster.tasks("shop_batch")?);
-    let (stranger, agent) = (cluster.tasks("lab_web")?, cluster.tasks("ops_agent")?);
+    let web = cluster.tasks("shop_web")?;
+    let batch = cluster.tasks("shop_batch")?;
+    let stranger = cluster.tasks("lab_web")?;
+    let agent = cluster.tasks("ops_agent")?;
 
     let address = web[0].lookup("tasks.shop_db")?;
     let paths = [
@@ -148,7 +153,8 @@ fn ingress(cluster: &Cluster) -> Result<()> {
 }
 
 fn egress(cluster: &Cluster) -> Result<()> {
-    let (manager, outside) = (cluster.manager(), cluster.hosts.client());
+    let manager = cluster.manager();
+    let outside = cluster.hosts.client();
     cluster.overlay("jail", "--ipv6")?;
     run(cluster, "namespace create cell")?;
     let _probe = Server::start(manager, Ipv6Addr::UNSPECIFIED, 9199)?;
@@ -173,16 +179,15 @@ fn egress(cluster: &Cluster) -> Result<()> {
         )?;
     }
     let inmates = cluster.tasks("cell_inmate")?;
-    let (allowed, forbidden) = (
-        cluster.tasks("cell_allowed")?,
-        cluster.tasks("cell_forbidden")?,
-    );
+    let allowed = cluster.tasks("cell_allowed")?;
+    let forbidden = cluster.tasks("cell_forbidden")?;
     let subnet = cluster.subnet("jail")?;
     let any = Ipv6Addr::UNSPECIFIED;
     let listen = |tasks: &[Container; 2]| {
         Ok::<_, anyhow::Error>([tasks[0].listen(PORT)?, tasks[1].listen(PORT)?])
     };
-    let (allowed_servers, forbidden_servers) = (listen(&allowed)?, listen(&forbidden)?);
+    let allowed_servers = listen(&allowed)?;
+    let forbidden_servers = listen(&forbidden)?;
     let outside_servers = [
         Server::start(outside, any, PORT)?,
         Server::start(outside, any, OTHER_PORT)?,

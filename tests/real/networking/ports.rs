@@ -27,7 +27,8 @@ pub(super) fn publish(mode: &str, published: u16, target: u16) -> String {
 }
 
 fn internal(cluster: &Cluster) -> Result<()> {
-    let (worker, client) = (cluster.worker(), cluster.hosts.client());
+    let worker = cluster.worker();
+    let client = cluster.hosts.client();
     cluster.overlay("backend", "--internal")?;
     cluster.overlay("frontend", "")?;
     let services = [
@@ -68,7 +69,8 @@ fn internal(cluster: &Cluster) -> Result<()> {
 
 /// DNS servers as services, on nodes whose own resolver is already serving tasks.
 fn port_53(cluster: &Cluster) -> Result<()> {
-    let (manager, worker) = (cluster.manager(), cluster.worker());
+    let manager = cluster.manager();
+    let worker = cluster.worker();
     cluster.overlay("lan", "")?;
     cluster.service("resident", "--mode global --network lan")?;
     let residents = cluster.tasks("resident")?;

@@ -17,7 +17,8 @@ pub(super) fn run(cluster: &Cluster, line: &str) -> Result<()> {
 }
 
 fn mapping(cluster: &Cluster) -> Result<()> {
-    let (manager, worker) = (cluster.manager(), cluster.worker());
+    let manager = cluster.manager();
+    let worker = cluster.worker();
     cluster.overlay("shop", "--ipv6")?;
     for (name, host, port) in [("old", manager, 7001), ("new", worker, 7002)] {
         let options = format!(
@@ -37,10 +38,8 @@ fn mapping(cluster: &Cluster) -> Result<()> {
         cluster,
         "selector create members --selector app=shop --network shop --headless",
     )?;
-    let (old, new) = (
-        Container::task(manager, "old")?,
-        Container::task(worker, "new")?,
-    );
+    let old = Container::task(manager, "old")?;
+    let new = Container::task(worker, "new")?;
     let servers = [old.listen(7001)?, new.listen(7002)?];
     let clients = cluster.tasks("client")?;
     let vip = clients[0].lookup("front")?;
@@ -95,7 +94,8 @@ fn names(cluster: &Cluster) -> Result<()> {
     cluster.service("west_squatter", squatter)?;
     cluster.service("cache", "--network common --mode global")?;
     let vips = |service| cluster.vips(service);
-    let (east, west) = (cluster.tasks("east_db")?, cluster.tasks("west_db")?);
+    let east = cluster.tasks("east_db")?;
+    let west = cluster.tasks("west_db")?;
     east[0].lookup("tasks.west_squatter")?;
     for (east, west) in east.iter().zip(&west) {
         east.resolves("db", &vips("east_db")?)?;

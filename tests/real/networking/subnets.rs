@@ -40,7 +40,8 @@ fn defaults(cluster: &Cluster) -> Result<()> {
     let ports = super::ports::publish("ingress", 8080, PORT);
     cluster.service("mesh", &format!("--mode global {ports}"))?;
     cluster.service("app", "--mode global --network first")?;
-    let (cloud, vpn): (Subnet, Subnet) = ("10.0.0.0/16".parse()?, VPN.parse()?);
+    let cloud: Subnet = "10.0.0.0/16".parse()?;
+    let vpn: Subnet = VPN.parse()?;
     for network in ["ingress", "first"] {
         let subnet = cluster.subnet(network)?;
         let is_free = !subnet.overlaps(cloud)

@@ -71,7 +71,8 @@ impl Upstream {
 
 /// The name in a query, and the response to it.
 fn respond(query: &[u8], address: Ipv4Addr) -> Option<(String, Vec<u8>)> {
-    let (mut at, mut labels) = (HEADER_BYTES, Vec::new());
+    let mut at = HEADER_BYTES;
+    let mut labels = Vec::new();
     while let length @ 1.. = usize::from(*query.get(at)?) {
         labels.push(String::from_utf8_lossy(query.get(at + 1..=at + length)?).to_lowercase());
         at += 1 + length;

@@ -19,7 +19,8 @@ pub(super) const CHECKS: &[Check] = &[
 ];
 
 fn user_chain(cluster: &Cluster) -> Result<()> {
-    let (manager, client) = (cluster.manager(), cluster.hosts.client());
+    let manager = cluster.manager();
+    let client = cluster.hosts.client();
     let overlays = Overlays::create(cluster, "guarded")?;
     let options = format!("--network guarded-plain {}", publish("ingress", 8061, PORT));
     cluster.service_on(manager, "local", &options)?;

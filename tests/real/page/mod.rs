@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, eventually};
 
-use super::PATIENCE;
+use super::WAIT_LIMIT;
 use crate::page::browser::Browser;
 use crate::page::shell::with_container;
 use crate::page::visitor::link;
@@ -71,7 +71,7 @@ async fn people_type_into_containers() {
         let (base, _) = link.split_once("/login").context("an odd link")?;
         browser.go(&format!("{base}/tasks/{task}/shell"))?;
         let is_there = "return document.activeElement.closest('#terminal') !== null";
-        eventually("the terminal has the focus", PATIENCE, || {
+        eventually("the terminal has the focus", WAIT_LIMIT, || {
             ensure!(browser.run(is_there)? == true, "it has not");
             Ok(())
         })?;
@@ -99,7 +99,8 @@ fn ids(node: &LocalNode, path: &str) -> Result<Vec<String>> {
 }
 
 fn sees_everything(browser: &Browser, node: &LocalNode, base: &str) -> Result<()> {
-    let (tasks, nodes) = (ids(node, "/tasks")?, ids(node, "/nodes")?);
+    let tasks = ids(node, "/tasks")?;
+    let nodes = ids(node, "/nodes")?;
     let views = [
         ("cluster", String::new()),
         ("services", "/services".to_owned()),
@@ -218,7 +219,7 @@ fn deploys_what_is_pasted(browser: &Browser, base: &str) -> Result<()> {
     browser.shows("+ service shop_till")?;
     browser.picture("plan")?;
     browser.run("document.querySelector('button[value=deploy]').click()")?;
-    eventually("the services are shown", PATIENCE, || {
+    eventually("the services are shown", WAIT_LIMIT, || {
         let place = browser.run("return location.pathname")?;
         ensure!(place == "/page/services", "{place}");
         Ok(())
@@ -266,7 +267,7 @@ fn follows_a_loss(browser: &Browser, local: &Local, base: &str) -> Result<()> {
         tasks(".tasks a")
     ))?;
     sees(browser, "down", || local[2].kill())?;
-    eventually("what changed is marked", PATIENCE, || {
+    eventually("what changed is marked", WAIT_LIMIT, || {
         let marked = browser.run(&format!("return {}", tasks(".came")))?;
         ensure!(marked != Value::Array(Vec::new()), "nothing is");
         Ok(())
@@ -295,7 +296,7 @@ fn comes_from_elsewhere(browser: &Browser, node: &LocalNode) -> Result<()> {
     let address = node.address();
     let (_, port) = address.rsplit_once(':').context("no port")?;
     run(node, &format!("swarm update --api-port {port}"))?;
-    eventually("the port is open", PATIENCE, || {
+    eventually("the port is open", WAIT_LIMIT, || {
         std::net::TcpStream::connect(&address)?;
         Ok(())
     })?;

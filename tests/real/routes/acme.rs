@@ -10,7 +10,7 @@ use serde_json::json;
 use testhosts::{Host, Hosts, eventually, unpacked};
 
 use super::{all_answer, create_web, curl, swarmr};
-use crate::real::{PATIENCE, cluster, leader};
+use crate::real::{WAIT_LIMIT, cluster, leader};
 
 const NAME: &str = "shop.acme.test";
 /// Renewal is due after two thirds of this.
@@ -48,7 +48,7 @@ fn issued_and_renewed(hosts: &Hosts) -> Result<()> {
     ensure!(issued(other)? == 1, "one order serves the cluster");
 
     leader.kill_daemon()?;
-    eventually("another manager leads", PATIENCE, || {
+    eventually("another manager leads", WAIT_LIMIT, || {
         ensure!(other.swarmr_api()?.leader()? != leader.address());
         Ok(())
     })?;
@@ -72,7 +72,8 @@ fn issued_and_renewed(hosts: &Hosts) -> Result<()> {
 /// TLS port and of the root that it issues under.
 fn start_pebble(host: &Host) -> Result<(PathBuf, PathBuf)> {
     let file = |name: &str| host.folder().join(name);
-    let (folder, address) = (host.folder().display(), host.address());
+    let folder = host.folder().display();
+    let address = host.address();
     let request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2";
     host.sh(&format!(
         "cd {folder} && {request} -subj /CN=root -keyout root.key -out root.pem && \
@@ -103,7 +104,7 @@ fn start_pebble(host: &Host) -> Result<(PathBuf, PathBuf)> {
     let fetch = format!(
         "cd {folder} && curl -sSf --cacert root.pem -o issuing.pem https://{address}:15000/roots/0"
     );
-    eventually("Pebble responds", PATIENCE, || host.sh(&fetch)?.ok())?;
+    eventually("Pebble responds", WAIT_LIMIT, || host.sh(&fetch)?.ok())?;
     Ok((file("root.pem"), file("issuing.pem")))
 }
 

@@ -44,7 +44,8 @@ fn examples(hosts: &Hosts) -> Result<()> {
     }
     let bodies = curl(hosts, host, "'http://canary.localhost/?[1-400]'")?.ok()?;
     let count = |text| bodies.matches(text).count();
-    let (canary, stable) = (count("canary"), count("stable"));
+    let canary = count("canary");
+    let stable = count("stable");
     // Five standard deviations, if backends are chosen at random.
     ensure!(
         (10..=70).contains(&canary) && canary + stable == 400,

@@ -8,7 +8,7 @@ mod run;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, Output, eventually};
 
-use super::PATIENCE;
+use super::WAIT_LIMIT;
 
 /// Runs a `swarmr` command whose arguments contain no spaces, and returns its output.
 pub(super) fn swarmr(host: &Host, command: &str) -> Result<String> {
@@ -50,7 +50,7 @@ fn extended_a_route_that_only_fails_is_a_problem() -> Result<()> {
         .chain([IMAGE_TOOLS, "sh", "-c", server])
         .collect();
     node.swarmr(&words)?.ok()?;
-    hosts.explain(eventually("the status names the route", PATIENCE, || {
+    hosts.explain(eventually("the status names the route", WAIT_LIMIT, || {
         status(&hosts, node, "http://shop.test/")?;
         let report = node.swarmr(&["status"])?.stdout;
         ensure!(
@@ -65,7 +65,7 @@ fn extended_a_route_that_only_fails_is_a_problem() -> Result<()> {
 /// Waits until every node answers a request successfully.
 pub(super) fn all_answer(hosts: &Hosts, arguments: &str) -> Result<()> {
     hosts.iter().try_for_each(|node| {
-        eventually(&format!("{} answers", node.name()), PATIENCE, || {
+        eventually(&format!("{} answers", node.name()), WAIT_LIMIT, || {
             let status = status(hosts, node, arguments)?;
             ensure!(status == 200, "status {status}");
             Ok(())

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_2, eventually};
 
 use super::{all_answer, create_web, curl, swarmr};
-use crate::real::{PATIENCE, cluster_with_one_manager, running, shorten_conntrack_timeout};
+use crate::real::{WAIT_LIMIT, cluster_with_one_manager, running, shorten_conntrack_timeout};
 
 const URL: &str = "http://web.test";
 const UPDATE: &str = "service update --detach --no-resolve-image";
@@ -36,14 +36,14 @@ fn canary(hosts: &Hosts) -> Result<()> {
         &hosts[0],
         &format!("{UPDATE} {steps} --image {IMAGE_WEB_2} web"),
     )?;
-    eventually("the new task serves", PATIENCE, || {
+    eventually("the new task serves", WAIT_LIMIT, || {
         ensure!(answered_by_second(hosts, 100)? > 0);
         Ok(())
     })?;
     // Five standard deviations, if backends are chosen at random.
     let share = answered_by_second(hosts, 1000)?;
     ensure!((53..=147).contains(&share), "{share} of 1000");
-    eventually("the step is promoted", PATIENCE, || {
+    eventually("the step is promoted", WAIT_LIMIT, || {
         swarmr(&hosts[0], "service promote --detach web")
     })?;
     reaches(&hosts[0], "completed")?;
@@ -58,7 +58,7 @@ fn rolls_back(hosts: &Hosts) -> Result<()> {
     let mut words: Vec<&str> = update.split(' ').collect();
     words.extend(["--args", "nc -ll -p 80 -e /bin/echo", "web"]);
     hosts[0].swarmr(&words)?.ok()?;
-    eventually("the update rolls back", 2 * PATIENCE, || {
+    eventually("the update rolls back", 2 * WAIT_LIMIT, || {
         curl(hosts, &hosts[1], &format!("--data x '{URL}/[1-40]'"))?;
         let state = update_status(&hosts[0], "State")?;
         ensure!(state.starts_with("rollback"), "{state}");
@@ -72,7 +72,7 @@ fn rolls_back(hosts: &Hosts) -> Result<()> {
 fn wakes(hosts: &Hosts) -> Result<()> {
     let autoscale = "--autoscale min=0,max=2,requests=100/s,scale-down-after=10s";
     swarmr(&hosts[0], &format!("{UPDATE} {autoscale} web"))?;
-    eventually("the service sleeps", 4 * PATIENCE, || {
+    eventually("the service sleeps", 4 * WAIT_LIMIT, || {
         running(hosts, "web", 0)
     })?;
     ensure!(answered_by_second(hosts, 1)? == 1);
@@ -86,7 +86,7 @@ fn update_status(host: &Host, field: &str) -> Result<String> {
 }
 
 fn reaches(host: &Host, wanted: &str) -> Result<()> {
-    eventually(wanted, PATIENCE, || {
+    eventually(wanted, WAIT_LIMIT, || {
         let state = update_status(host, "State")?;
         ensure!(state == wanted, "{}", update_status(host, "Message")?);
         Ok(())

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
 use super::{all_answer, curl, status, swarmr};
-use crate::real::{PATIENCE, cluster};
+use crate::real::{WAIT_LIMIT, cluster};
 
 #[test]
 fn run_prints_a_url_that_answers_and_updates_the_service_when_repeated() {
@@ -33,7 +33,7 @@ fn runs(hosts: &Hosts) -> Result<()> {
     ensure!(services == "site", "{services}");
     let listed = swarmr(host, "ps")?;
     ensure!(listed.contains("site.localhost"), "{listed}");
-    eventually("the request is logged", PATIENCE, || {
+    eventually("the request is logged", WAIT_LIMIT, || {
         let logs = host.swarmr(&["logs", "site"])?;
         ensure!(logs.to_string().contains("response:200"), "{logs}");
         Ok(())
@@ -69,9 +69,9 @@ fn runs(hosts: &Hosts) -> Result<()> {
     all_answer(hosts, &secure)?;
     hosts[1].start_daemon(&[])?;
 
-    eventually("a quorum", PATIENCE, || swarmr(host, "service rm site"))?;
+    eventually("a quorum", WAIT_LIMIT, || swarmr(host, "service rm site"))?;
     hosts.iter().try_for_each(|host| {
-        eventually("the ports are released", PATIENCE, || {
+        eventually("the ports are released", WAIT_LIMIT, || {
             let listening = host
                 .sh("ss -Hltn '( sport = :80 or sport = :443 )'")?
                 .ok()?;

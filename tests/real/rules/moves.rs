@@ -88,7 +88,8 @@ fn global_last(stage: &Stage) -> Result<String> {
         running.retain(|container| container.host == 1);
         Ok(running)
     };
-    let (agent, web) = (on_h2("agent")?, on_h2("web")?);
+    let agent = on_h2("agent")?;
+    let web = on_h2("web")?;
     stage.swarmr("node drain --wait --timeout 60s --quiet h2")?;
     let agents = stage.spread("agent", [1, 0, 1])?;
     let after = stage.spread("web", [3, 0, 3])?;

@@ -100,16 +100,19 @@ fn percentages(stage: &Stage) -> Result<String> {
     journal.take(stage, 8)?;
     stage.swarmr("service update --env-add VERSION=2 app")?;
     let lines = journal.take(stage, 12)?;
-    let (mut ready, mut fewest) = (4, 4);
+    let mut ready = 4;
+    let mut fewest = 4;
     // As in Kubernetes, tasks that are stopping do not count towards the surge.
-    let (mut starting, mut most) = (0, 0);
+    let mut starting = 0;
+    let mut most = 0;
     for line in &lines {
         match line.rsplit(' ').next() {
             Some("starts") => starting += 1,
             Some("ready") => (starting, ready) = (starting - 1, ready + 1),
             _ => ready -= 1,
         }
-        (fewest, most) = (fewest.min(ready), most.max(starting));
+        fewest = fewest.min(ready);
+        most = most.max(starting);
     }
     ensure!(fewest >= 3 && most <= 2, "{lines:?}");
     Ok(format!(

@@ -65,7 +65,8 @@ fn sharing(stage: &Stage) -> Result<String> {
          --container-opt side:scratch=work:/data --container-opt side:limit-memory=32m \
          --container-opt side:scratch=fast:/fast,memory,size=1m web:1",
     )?;
-    let (main, side) = (stage.member("pod", "main")?, stage.member("pod", "side")?);
+    let main = stage.member("pod", "main")?;
+    let side = stage.member("pod", "side")?;
     stage.prints(&side, "wget -qO- 127.0.0.1 | cut -d' ' -f2", "host=box")?;
     for script in [ADDRESS, "busybox readlink /proc/self/ns/ipc", "hostname"] {
         stage.prints(&side, script, stage.exec(&main, script)?.trim())?;
@@ -156,9 +157,11 @@ fn in_place(stage: &Stage) -> Result<String> {
          --sidecar side=tools:latest,sh,-c,'echo beside; exec idle' \
          tools:latest sh -c 'echo run >>/work/runs; echo attempt $(wc -l </work/runs); exec idle'",
     )?;
-    let (mut main, side) = (stage.member("pod", "main")?, stage.member("pod", "side")?);
+    let mut main = stage.member("pod", "main")?;
+    let side = stage.member("pod", "side")?;
     stage.prints(&main, "wc -l </work/runs", "1")?;
-    let (address, task) = (stage.exec(&main, ADDRESS)?, task_ids(stage, "pod")?);
+    let address = stage.exec(&main, ADDRESS)?;
+    let task = task_ids(stage, "pod")?;
     for runs in ["2", "3"] {
         kill(stage, &main)?;
         main = successor(stage, "pod", &main)?;
@@ -298,7 +301,8 @@ fn without_quorum(stage: &Stage) -> Result<String> {
         "--network app --constraint node.hostname==h1 --restart-in-place --restart-delay 200ms \
          --secret token --env-secret TOKEN=token --sidecar side=tools:latest tools:latest",
     )?;
-    let (main, side) = (stage.member("pod", "main")?, stage.member("pod", "side")?);
+    let main = stage.member("pod", "main")?;
+    let side = stage.member("pod", "side")?;
     stage.says("pod", "Running Running")?;
     let task = task_ids(stage, "pod")?;
     let secrets = "echo $TOKEN $(cat /run/secrets/token)";

@@ -95,7 +95,8 @@ fn readiness(stage: &Stage) -> Result<String> {
             journal.mount()
         ),
     )?;
-    let (client, first) = (stage.only("client")?, stage.slot("web", 1)?);
+    let client = stage.only("client")?;
+    let first = stage.slot("web", 1)?;
     served_by(stage, &client, &["slot1", "slot2"])?;
     let before = stage.ids("web")?;
     stage.exec(&first, ": >/tmp/unready")?;

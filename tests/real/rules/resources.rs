@@ -40,7 +40,8 @@ fn cpus(stage: &Stage) -> Result<String> {
     let info = stage.hosts[0].engine()?.send("GET", "/info", "", b"")?;
     let cpus = info.json()?["NCPU"].as_f64().context("no NCPU")?;
     // One large task fills most of a node; two small ones fit.
-    let (large, small) = (cpus * 0.75, cpus * 0.5);
+    let large = cpus * 0.75;
+    let small = cpus * 0.5;
     stage.create(
         "big",
         &format!("--replicas 4 --reserve-cpu {large} tools:latest"),

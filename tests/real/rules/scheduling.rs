@@ -116,10 +116,8 @@ fn nested(stage: &Stage) -> Result<String> {
     for (node, row) in [("h1", 1), ("h2", 2), ("h3", 1)] {
         stage.swarmr(&format!("node update --label-add row={row} {node}"))?;
     }
-    let (zone, row) = (
-        "--placement-pref spread=node.labels.zone",
-        "--placement-pref spread=node.labels.row",
-    );
+    let zone = "--placement-pref spread=node.labels.zone";
+    let row = "--placement-pref spread=node.labels.row";
     let create = |name: &str, preferences: &str| {
         let words = "--replicas 4 --strategy binpack --reserve-memory 8m";
         stage.create(name, &format!("{words} {preferences} tools:latest"))

@@ -168,10 +168,8 @@ fn stack(stage: &Stage) -> Result<String> {
         manager.sh(&line)?.ok()
     };
     with_file("one", "deploy")?;
-    let (web, client) = (
-        stage.only("team_site_web")?,
-        stage.only("team_site_client")?,
-    );
+    let web = stage.only("team_site_web")?;
+    let client = stage.only("team_site_client")?;
     stage.prints(
         &client,
         "wget -qO- site_front:81 | cut -d' ' -f1",

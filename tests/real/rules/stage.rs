@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::Value;
 use testhosts::{Host, Hosts, Output, Setup, eventually};
 
-use crate::real::{PATIENCE, form, form_with_one_manager, init, join_as};
+use crate::real::{WAIT_LIMIT, form, form_with_one_manager, init, join_as};
 
 /// Timeout for a command. One that takes longer is waiting for something that will not happen.
 const COMMAND_LIMIT_SECONDS: u32 = 90;
@@ -45,8 +45,8 @@ impl Container {
 
 /// Returns whether a host's own daemon reports that it is the leader.
 fn leads(host: &Host) -> bool {
-    let said = host.swarmr(&["node", "inspect", "self", "-f", "{{.ManagerStatus.Leader}}"]);
-    said.is_ok_and(|output| output.stdout.trim() == "true")
+    let text = host.swarmr(&["node", "inspect", "self", "-f", "{{.ManagerStatus.Leader}}"]);
+    text.is_ok_and(|output| output.stdout.trim() == "true")
 }
 
 /// How many of the three hosts are managers.
@@ -318,7 +318,7 @@ impl Stage {
     }
 
     pub(super) fn until<T>(&self, what: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
-        eventually(what, PATIENCE, look)
+        eventually(what, WAIT_LIMIT, look)
     }
 
     /// Checks a condition repeatedly for `time`, and fails as soon as it does not hold.

@@ -142,10 +142,10 @@ fn on_update(stage: &Stage) -> Result<String> {
         Ok(())
     })?;
     stage.swarmr("service update --detach --quiet --image web:2 app")?;
-    let told = stage.until("the update of app reports what it is waiting for", || {
-        let told = stage.swarmr("service explain app")?;
-        ensure!(told.contains("db"), "{told}");
-        Ok(told)
+    let output = stage.until("the update of app reports what it is waiting for", || {
+        let output = stage.swarmr("service explain app")?;
+        ensure!(output.contains("db"), "{output}");
+        Ok(output)
     })?;
     stage.stays(Duration::from_secs(1), || {
         let now = stage.only("app")?;
@@ -156,7 +156,7 @@ fn on_update(stage: &Stage) -> Result<String> {
     stage.all_of_image("app", "web:2", 1)?;
     Ok(format!(
         "{:?}; the old container stays until db is healthy",
-        told.trim()
+        output.trim()
     ))
 }
 

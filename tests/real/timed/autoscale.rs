@@ -63,7 +63,8 @@ fn settles(hosts: &Hosts, tasks: usize, probes: &[&Probe]) -> Result<()> {
 fn follows(hosts: &Hosts) -> Result<()> {
     shorten_conntrack_timeout(hosts)?;
     serve(hosts, 1)?;
-    let (client, targets) = (hosts.client(), published(hosts, |_| true));
+    let client = hosts.client();
+    let targets = published(hosts, |_| true);
     // 50 requests per second exceed the target for two tasks, and 100 exceed it for four.
     let window_s = WINDOW.as_secs();
     let settings = format!("max=6,requests=22/s,scale-down-after={window_s}s");

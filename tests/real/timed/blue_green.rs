@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::{Hosts, WEB_PORT, eventually};
 
-use crate::real::{PATIENCE, all_answered, cluster, dense_stream, published};
+use crate::real::{WAIT_LIMIT, all_answered, cluster, dense_stream, published};
 
 #[test]
 fn changing_a_selector_loses_no_request() {
@@ -26,7 +26,7 @@ fn switch(hosts: &Hosts) -> Result<()> {
         "selector create web --selector colour=blue --network app --port 81:80,published={WEB_PORT}"
     ))?;
     for target in published(hosts, |_| true) {
-        eventually("the port answers", PATIENCE, || {
+        eventually("the port answers", WAIT_LIMIT, || {
             hosts.client().get(target, "/", Duration::from_secs(2))
         })?;
     }
@@ -40,17 +40,21 @@ fn switch(hosts: &Hosts) -> Result<()> {
     let mut sent = 0;
     let mut only = |version: &str| {
         let mut failures = Ok(());
-        eventually(&format!("only version {version} answers"), PATIENCE, || {
-            std::thread::sleep(Duration::from_millis(300));
-            match all_answered(&probe) {
-                Ok(window) => {
-                    sent += window.sent;
-                    ensure!(window.versions.iter().eq([version]), "{window}");
+        eventually(
+            &format!("only version {version} answers"),
+            WAIT_LIMIT,
+            || {
+                std::thread::sleep(Duration::from_millis(300));
+                match all_answered(&probe) {
+                    Ok(window) => {
+                        sent += window.sent;
+                        ensure!(window.versions.iter().eq([version]), "{window}");
+                    }
+                    Err(error) => failures = Err(error),
                 }
-                Err(error) => failures = Err(error),
-            }
-            Ok(())
-        })?;
+                Ok(())
+            },
+        )?;
         failures
     };
     only("1")?;

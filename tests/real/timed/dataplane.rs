@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
-use crate::real::{PATIENCE, all_answered, cluster, dense_stream, running, serve};
+use crate::real::{WAIT_LIMIT, all_answered, cluster, dense_stream, running, serve};
 
 #[test]
 fn a_daemon_that_is_killed_or_replaced_stops_nothing() {
@@ -72,7 +72,7 @@ fn stops_nothing(hosts: &Hosts) -> Result<()> {
     for process in host.processes_named(&["swarmr", "dataplane"]) {
         process.kill();
     }
-    eventually("another process serves", PATIENCE, || serves(host))?;
+    eventually("another process serves", WAIT_LIMIT, || serves(host))?;
     ensure!(holder(host)? != holders[1], "the process was not killed");
     hosts[1]
         .docker_on_swarmr(&["swarm", "leave", "--force"])?

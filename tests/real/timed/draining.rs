@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_2, eventually};
 
 use super::losses::nodes_ready;
-use crate::real::{PATIENCE, all_answered, cluster, dense_stream, running, serve};
+use crate::real::{WAIT_LIMIT, all_answered, cluster, dense_stream, running, serve};
 
 #[test]
 fn planned_task_changes_lose_no_request() {
@@ -45,7 +45,7 @@ fn nothing_lost(hosts: &Hosts) -> Result<()> {
 
     docker(&["node", "update", "--availability", "active", left.name()])?;
     by.swarmr(&["service", "rebalance", "web"])?.ok()?;
-    eventually("tasks are spread again", PATIENCE, || {
+    eventually("tasks are spread again", WAIT_LIMIT, || {
         let each = running(hosts, "web", 6)?;
         ensure!(each == [2, 2, 2], "{each:?}");
         Ok(())
@@ -82,13 +82,13 @@ fn shut_down(hosts: &Hosts) -> Result<()> {
     for engine in host.processes_named(&["dockerd"]) {
         engine.signal(Signal::SIGTERM);
     }
-    eventually("the engine exits", PATIENCE, || {
+    eventually("the engine exits", WAIT_LIMIT, || {
         ensure!(!host.engine_is_running(), "it is still running");
         Ok(())
     })?;
     host.power_off()?;
     let on = hosts.iter().filter(|host| host.is_on());
-    Apps::new(on, 80).wait(6, PATIENCE)?;
+    Apps::new(on, 80).wait(6, WAIT_LIMIT)?;
     println!("a leader is shut down: {}", all_answered(&probe)?);
 
     host.power_on()?;

@@ -6,7 +6,7 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, Setup, eventually, image_archive};
 
-use crate::real::{PATIENCE, form, registry, running};
+use crate::real::{WAIT_LIMIT, form, registry, running};
 
 /// Size of a layer that no host has yet: 100 MiB.
 const LARGE_BYTES: u64 = 100 << 20;
@@ -129,7 +129,8 @@ fn received(host: &Host) -> Result<Vec<Received>> {
 }
 
 fn logged_in(hosts: &Hosts) -> Result<()> {
-    let (manager, other) = (&hosts[0], &hosts[1]);
+    let manager = &hosts[0];
+    let other = &hosts[1];
     let private = registry::Registry::start(other, std::net::Ipv4Addr::LOCALHOST)?;
     private.publish(&image_archive()?, IMAGE_TOOLS, 1)?;
     let port = private.port;
@@ -146,7 +147,7 @@ fn logged_in(hosts: &Hosts) -> Result<()> {
         "{{.Error}}",
         "private",
     ];
-    eventually("the registry rejects anonymous clients", PATIENCE, || {
+    eventually("the registry rejects anonymous clients", WAIT_LIMIT, || {
         let errors = manager.swarmr(&format)?.ok()?;
         ensure!(errors.contains("no other node has the image"), "{errors}");
         Ok(())

@@ -4,11 +4,11 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_2, Probe, eventually};
 
 use crate::real::{
-    PATIENCE, RATE, all_answered, bear_restarts, cluster, leader, published, running, serve,
+    RATE, WAIT_LIMIT, all_answered, bear_restarts, cluster, leader, published, running, serve,
 };
 
 pub(crate) fn nodes_ready(by: &Host, count: usize) -> Result<()> {
-    eventually(&format!("{count} nodes are ready"), PATIENCE, || {
+    eventually(&format!("{count} nodes are ready"), WAIT_LIMIT, || {
         let listed = by
             .docker_on_swarmr(&["node", "ls", "--format", "{{.Status}}"])?
             .ok()?;
@@ -21,7 +21,7 @@ pub(crate) fn nodes_ready(by: &Host, count: usize) -> Result<()> {
 /// Waits until one second's worth of consecutive requests has succeeded.
 fn steady(probe: &Probe) -> Result<()> {
     let mut answered = 0;
-    eventually("a second of requests is answered", PATIENCE, || {
+    eventually("a second of requests is answered", WAIT_LIMIT, || {
         let window = probe.take()?;
         answered = if window.failed == 0 {
             answered + window.sent
@@ -41,11 +41,12 @@ fn a_host_that_has_power_again_serves_without_a_failed_request() {
 
 fn power_again(hosts: &Hosts) -> Result<()> {
     serve(hosts, 4)?;
-    let (first, lost) = (&hosts[0], &hosts[1]);
+    let first = &hosts[0];
+    let lost = &hosts[1];
     let survivors = |host: &Host| host.name() != lost.name();
     let probe = Probe::start(hosts.client(), published(hosts, survivors), RATE)?;
     lost.power_off()?;
-    Apps::new(hosts.iter().filter(|host| host.is_on()), 80).wait(4, PATIENCE)?;
+    Apps::new(hosts.iter().filter(|host| host.is_on()), 80).wait(4, WAIT_LIMIT)?;
     // Requests may fail until the loss is detected, but not afterwards.
     steady(&probe)?;
     lost.power_on()?;
@@ -56,7 +57,7 @@ fn power_again(hosts: &Hosts) -> Result<()> {
         .docker_on_swarmr(&["service", "scale", "--detach", "web=8"])?
         .ok()?;
     running(hosts, "web", 8)?;
-    Apps::new(hosts.iter(), 80).wait(8, PATIENCE)?;
+    Apps::new(hosts.iter(), 80).wait(8, WAIT_LIMIT)?;
     all_answered(&probe)?;
     Ok(())
 }
@@ -99,12 +100,12 @@ fn goes_on(hosts: &Hosts) -> Result<()> {
         let new = format!("{IMAGE_WEB_2} Running");
         Ok(tasks.lines().filter(|task| task.starts_with(&new)).count())
     };
-    eventually("the update has begun", PATIENCE, || {
+    eventually("the update has begun", WAIT_LIMIT, || {
         ensure!(done()? >= 1, "not yet");
         Ok(())
     })?;
     leader.kill_daemon()?;
-    eventually("a new leader accepts a write", PATIENCE, || {
+    eventually("a new leader accepts a write", WAIT_LIMIT, || {
         docker(&["config", "create", "written", "/etc/hostname"])
     })?;
     let halfway = done()?;
@@ -113,7 +114,7 @@ fn goes_on(hosts: &Hosts) -> Result<()> {
         "the update finished before the leader was killed"
     );
     leader.start_daemon(&[])?;
-    eventually("the update is completed", PATIENCE, || {
+    eventually("the update is completed", WAIT_LIMIT, || {
         let state = docker(&[
             "service",
             "inspect",

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
 use super::losses::nodes_ready;
-use crate::real::{PATIENCE, cluster};
+use crate::real::{WAIT_LIMIT, cluster};
 
 #[test]
 fn a_host_that_is_cut_off_has_stopped_writing_before_another_begins() {
@@ -56,10 +56,10 @@ fn one_writer(hosts: &Hosts) -> Result<()> {
 }
 
 /// Waits until a host other than the last of `former` writes.
-fn writer_after<'a>(hosts: &'a Hosts, disk: &Path, former: &[&Host]) -> Result<&'a Host> {
-    eventually("another host writes", PATIENCE, || {
+fn writer_after<'a>(hosts: &'a Hosts, disk: &Path, previous: &[&Host]) -> Result<&'a Host> {
+    eventually("another host writes", WAIT_LIMIT, || {
         let writers = writers(disk)?;
-        ensure!(writers.len() > former.len(), "{writers:?} wrote");
+        ensure!(writers.len() > previous.len(), "{writers:?} wrote");
         let newest = writers.last().context("no host wrote")?;
         let host = hosts.iter().find(|host| host.name() == newest);
         host.context("the writer is not a test host")

@@ -10,7 +10,7 @@ use testhosts::{Host, Hosts, IMAGE_WEB_2, Probe, Setup, eventually};
 
 use crate::cluster::upgrade::{ORDERS, former, stored_level, this};
 use crate::real::networking::tasks_resolve_each_other;
-use crate::real::{PATIENCE, RATE, all_answered, form, leader, published, running, serve};
+use crate::real::{RATE, WAIT_LIMIT, all_answered, form, leader, published, running, serve};
 
 const REPLICAS: usize = 6;
 
@@ -60,7 +60,7 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
     let now = containers(hosts)?;
     ensure!(now.is_disjoint(&before), "not all of {now:?} are new");
     tasks_resolve_each_other(hosts, "web", REPLICAS)?;
-    eventually("all hosts record the newest level", PATIENCE, || {
+    eventually("all hosts record the newest level", WAIT_LIMIT, || {
         for host in hosts.iter() {
             let level = level(host)?;
             ensure!(level == ClusterVersion::NEWEST, "{}: {level}", host.name());
@@ -95,7 +95,7 @@ fn replace(hosts: &Hosts, host: &Host, program: &Path, probe: &Probe) -> Result<
     host.stop_daemon()?;
     host.start_daemon(&[])?;
     at_rest(hosts)?;
-    eventually("the data path is healthy", PATIENCE, || {
+    eventually("the data path is healthy", WAIT_LIMIT, || {
         host.swarmr(&["network", "doctor", "--dry-run"])?.ok()
     })?;
     println!(
@@ -108,7 +108,7 @@ fn replace(hosts: &Hosts, host: &Host, program: &Path, probe: &Probe) -> Result<
 }
 
 fn at_rest(hosts: &Hosts) -> Result<()> {
-    eventually("all managers see each other", PATIENCE, || {
+    eventually("all managers see each other", WAIT_LIMIT, || {
         hosts
             .each(|host| host.swarmr_api()?.at_rest(3, 3))
             .map(drop)

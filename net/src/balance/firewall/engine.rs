@@ -53,7 +53,8 @@ impl EngineRules {
         }
         let bridges = Some(bridges(Family::V4, overlay));
         if self.bridges != bridges {
-            (self.changed_at, self.copied) = (Some(Instant::now()), None);
+            self.changed_at = Some(Instant::now());
+            self.copied = None;
         }
         self.bridges = bridges;
     }

@@ -92,7 +92,7 @@ impl Holds {
     pub fn take(&mut self, wanted: &BTreeMap<PortBinding, DesiredRelay>) -> Vec<HoldProblem> {
         let mut problems = Vec::new();
         self.held
-            .retain(|held, _| wanted.contains_key(held) || !is_elsewhere(*held, wanted));
+            .retain(|held, _| wanted.contains_key(held) || !is_on_other_address(*held, wanted));
         for (&binding, &relay) in wanted {
             let held = match self.held.entry(binding) {
                 Entry::Occupied(known) => known.into_mut(),
@@ -116,14 +116,15 @@ impl Holds {
 
     /// Updates the listeners that hold connections for services that are scaled to zero.
     pub fn sleep(&mut self, desired: &DesiredActivation) {
-        let is_wanted =
-            |at: &IpAddr, door: &ActivationListener| desired.doors.get(at) == Some(&door.service);
-        self.doors.retain(|at, door| is_wanted(at, door));
+        let is_wanted = |at: &IpAddr, endpoint: &ActivationListener| {
+            desired.doors.get(at) == Some(&endpoint.service)
+        };
+        self.doors.retain(|at, endpoint| is_wanted(at, endpoint));
         for (&at, &service) in &desired.doors {
             if let Entry::Vacant(place) = self.doors.entry(at) {
                 match ActivationListener::open(at, service, &self.relays) {
-                    Ok(door) => {
-                        place.insert(door);
+                    Ok(endpoint) => {
+                        place.insert(endpoint);
                     }
                     Err(error) => {
                         tracing::warn!(%error, %service, "cannot open the scale-to-zero listener")
@@ -262,8 +263,9 @@ impl PortHold {
 
 /// Returns whether `wanted` has the protocol and port number of `held` on some address. The socket
 /// of `held` could prevent binding that address.
-fn is_elsewhere(held: PortBinding, wanted: &BTreeMap<PortBinding, DesiredRelay>) -> bool {
-    let (protocol, port) = (held.protocol, held.port);
+fn is_on_other_address(held: PortBinding, wanted: &BTreeMap<PortBinding, DesiredRelay>) -> bool {
+    let protocol = held.protocol;
+    let port = held.port;
     let mut from = wanted.range(PortBinding::everywhere(protocol, port)..);
     let next = from.next().map(|(next, _)| (next.protocol, next.port));
     next == Some((protocol, port))

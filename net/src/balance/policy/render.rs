@@ -368,12 +368,11 @@ fn set_names(policies: &[DesiredPolicy]) -> Vec<String> {
 /// Returns a match on `field`, followed by a space.
 fn block_match(field: &str, block: &AddressBlock) -> String {
     let except: Vec<String> = block.except.iter().map(ToString::to_string).collect();
-    match except.is_empty() {
-        true => format!("{field} {} ", block.range),
-        false => {
-            let except = except.join(", ");
-            format!("{field} {} {field} != {{ {except} }} ", block.range)
-        }
+    if except.is_empty() {
+        format!("{field} {} ", block.range)
+    } else {
+        let except = except.join(", ");
+        format!("{field} {} {field} != {{ {except} }} ", block.range)
     }
 }
 
@@ -395,9 +394,12 @@ fn port_matches(ports: &[PortRange]) -> Vec<String> {
     });
     let protocols = merged.chunk_by(|one, other| one.protocol == other.protocol);
     let matches = protocols.map(|ranges| {
-        let text = |it: &PortRange| match it.first == it.last {
-            true => it.first.to_string(),
-            false => format!("{}-{}", it.first, it.last),
+        let text = |it: &PortRange| {
+            if it.first == it.last {
+                it.first.to_string()
+            } else {
+                format!("{}-{}", it.first, it.last)
+            }
         };
         let listed: Vec<String> = ranges.iter().map(text).collect();
         format!("{} dport {{ {} }} ", ranges[0].protocol, listed.join(", "))

@@ -62,7 +62,7 @@ impl PolicyTable {
         let is_done = match applied.map(|it| ruleset.change_in(&table(), &it.ruleset)) {
             Some(Change::None) => return Ok(bridged?),
             Some(Change::Script(script)) => self.commit(&script).await.is_ok(),
-            Some(Change::Anew) | None => false,
+            Some(Change::Rebuild) | None => false,
         };
         if !is_done {
             self.write(&ruleset).await?;
@@ -101,7 +101,8 @@ impl PolicyTable {
                 return vec![format!("recreate the table of network policies: {why}")];
             }
         };
-        let (listing, desired) = (Listing::read(&text), &applied.ruleset);
+        let listing = Listing::read(&text);
+        let desired = &applied.ruleset;
         let mut found = listing.differences::<std::net::Ipv4Addr>(desired, &[]);
         let is_modified = applied
             .seen

@@ -91,7 +91,8 @@ fn overlapping_ports_are_merged_and_an_empty_range_allows_nothing() {
         let matches = rules.filter_map(|it| Some(it.split_once("_ip ")?.1.to_owned()));
         matches.collect::<Vec<_>>()
     };
-    let (tcp, udp) = (Protocol::Tcp, Protocol::Udp);
+    let tcp = Protocol::Tcp;
+    let udp = Protocol::Udp;
     assert_eq!(
         accepted(&[
             (udp, 53, 53),

@@ -145,9 +145,10 @@ fn with_prepared(classes: &BTreeSet<Class>) -> BTreeSet<Class> {
 /// alternates between two services would always get the same slot of each.
 fn slot_expression(class: Class, ip: &str) -> String {
     let places = class.places;
-    match class.sticky {
-        true => format!("jhash {ip} saddr mod {places} seed {STICKY_SEED:#x}"),
-        false => format!("numgen random mod {places}"),
+    if class.sticky {
+        format!("jhash {ip} saddr mod {places} seed {STICKY_SEED:#x}")
+    } else {
+        format!("numgen random mod {places}")
     }
 }
 

@@ -54,13 +54,15 @@ pub(in crate::balance) fn overlay() -> DesiredOverlay {
 }
 
 fn rendered() -> Ruleset {
-    let (overlay, balance) = (overlay(), DesiredBalancing::default());
+    let overlay = overlay();
+    let balance = DesiredBalancing::default();
     let (services, ports) = classes();
     render(&FamilyInputs::v4(&overlay, &balance), (&services, &ports))
 }
 
 fn rendered6() -> Ruleset {
-    let (mut overlay, balance) = (overlay(), DesiredBalancing::default());
+    let mut overlay = overlay();
+    let balance = DesiredBalancing::default();
     for (number, network) in overlay.networks.iter_mut().enumerate() {
         network.subnet6 = Some(format!("fd00:{number}::/64").parse().unwrap());
     }
@@ -127,7 +129,8 @@ fn smaller_classes_match_first_and_sticky_ones_last() {
 
 #[test]
 fn callers_are_held_at_a_listener_on_their_own_network() {
-    let (overlay, address) = (overlay(), ip(100));
+    let overlay = overlay();
+    let address = ip(100);
     let vip = DesiredVip {
         name: "web".to_owned(),
         address,
@@ -160,7 +163,8 @@ fn containers_may_connect_to_the_http_proxy_without_host_access() {
 
 #[test]
 fn every_encrypted_vtep_is_kept_from_other_devices() {
-    let (mut overlay, balance) = (overlay(), DesiredBalancing::default());
+    let mut overlay = overlay();
+    let balance = DesiredBalancing::default();
     let network = &mut overlay.networks[0];
     network.underlay = Some(crate::tunnel::DEVICE.to_owned());
     let vteps = [[240, 83, 0, 2], [240, 83, 1, 3], [100, 64, 0, 4]];

@@ -233,9 +233,10 @@ impl<A: Address> BackendSlots<A> {
         };
         // Sticky slots must be in the same order on every host. Otherwise each remaining backend
         // keeps its slot.
-        let mut places = match sticky {
-            true => backends,
-            false => assign_slots(before_places, backends),
+        let mut places = if sticky {
+            backends
+        } else {
+            assign_slots(before_places, backends)
         };
         let count = places.len();
         let class = u32::try_from(count).ok().filter(|count| *count > 0);
@@ -285,7 +286,8 @@ impl<A: Address> BackendSlots<A> {
             let elements = |it: &Option<KeySlots<A>>| -> BTreeSet<Element<A>> {
                 it.iter().flat_map(|it| it.elements(key)).collect()
             };
-            let (old, new) = (elements(&before), elements(&placed));
+            let old = elements(&before);
+            let new = elements(&placed);
             let gone = old.difference(&new).cloned().map(Edit::Delete);
             change.edits.extend(gone);
             let come = new.difference(&old).cloned().map(Edit::Add);

@@ -236,9 +236,10 @@ proptest! {
         let mut before = DesiredBalancing::default();
         for (desired, shown) in &wants {
             let old = kernel.clone();
-            let subnets = match shown {
-                true => subnets(),
-                false => vec![subnet(1, false)],
+            let subnets = if *shown {
+                subnets()
+            } else {
+                vec![subnet(1, false)]
             };
             let shown = shown.then(|| ip(105));
             let change = places.follow(&side(subnets, shown.into_iter().collect(), desired));

@@ -190,11 +190,11 @@ impl Remote {
     }
 
     pub(super) async fn sleep(&mut self, desired: &DesiredActivation) -> Result<(), RemoteError> {
-        let former = self.desired_state.sleep.replace(desired.clone());
+        let previous = self.desired_state.sleep.replace(desired.clone());
         if !self.desired_state.needs_process() {
             return self.stop_if_idle().await;
         }
-        if former.as_ref() == Some(desired) && self.stream.is_some() {
+        if previous.as_ref() == Some(desired) && self.stream.is_some() {
             return Ok(());
         }
         match self.ask(PlaneRequest::Sleep(desired.clone())).await? {

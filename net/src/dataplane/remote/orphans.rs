@@ -70,10 +70,8 @@ mod tests {
             (launch, process.unwrap())
         });
         // A new process has no command line until it has been loaded.
-        let (pid, deadline) = (
-            own.1.id().unwrap() as i32,
-            Instant::now() + 12 * EXIT_DEADLINE,
-        );
+        let pid = own.1.id().unwrap() as i32;
+        let deadline = Instant::now() + 12 * EXIT_DEADLINE;
         while !serves(&own.0, pid) && Instant::now() < deadline {
             sleep(EXIT_POLL).await;
         }

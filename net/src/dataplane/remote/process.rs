@@ -58,8 +58,8 @@ impl Remote {
             yield_all(&self.former).await;
         }
         for ask in self.desired_state.requests(&self.upstreams) {
-            let told = exchange(&mut stream, &ask).await;
-            accept(told.map_err(RemoteError::Silent)?)?;
+            let response = exchange(&mut stream, &ask).await;
+            accept(response.map_err(RemoteError::Silent)?)?;
         }
         self.retire_previous().await;
         Ok(stream)
@@ -127,8 +127,8 @@ impl Remote {
         if self.desired_state.has_names() && port_53::is_bound_by_any(&self.former) {
             port_53::flush_flows(table).await;
         }
-        for former in std::mem::take(&mut self.former) {
-            send_one(&former, &PlaneRequest::Retire).await;
+        for previous in std::mem::take(&mut self.former) {
+            send_one(&previous, &PlaneRequest::Retire).await;
         }
     }
 
@@ -150,8 +150,8 @@ impl Remote {
         match stream {
             Ok(mut stream) => {
                 if let Some(fence) = self.desired_state.fence.clone() {
-                    let told = exchange(&mut stream, &PlaneRequest::Fence(fence)).await;
-                    told.map_err(RemoteError::Silent)?;
+                    let response = exchange(&mut stream, &PlaneRequest::Fence(fence)).await;
+                    response.map_err(RemoteError::Silent)?;
                 }
                 let ended = exchange(&mut stream, &PlaneRequest::End).await;
                 ended.map(drop).map_err(RemoteError::Silent)

@@ -73,9 +73,10 @@ impl Forwarder {
         for (position, &server) in servers.iter().enumerate() {
             pending.push(async move { (position, server, query.exchange(server).await) });
             let is_last = position + 1 == servers.len();
-            let until = match is_last {
-                true => deadline,
-                false => deadline.min(Instant::now() + FAILOVER_DELAY),
+            let until = if is_last {
+                deadline
+            } else {
+                deadline.min(Instant::now() + FAILOVER_DELAY)
             };
             // Earlier servers stay in `pending`, so a late response still counts.
             while let Ok(Some((finished, server, result))) = timeout_at(until, pending.next()).await
@@ -159,9 +160,10 @@ impl ForwardedQuery<'_> {
             .await?;
         let mut response = vec![0; usize::from(stream.read_u16().await?)];
         stream.read_exact(&mut response).await?;
-        match self.is_answered_by(message, &response) {
-            true => Ok(response),
-            false => Err(io::Error::other("the response does not match the query")),
+        if self.is_answered_by(message, &response) {
+            Ok(response)
+        } else {
+            Err(io::Error::other("the response does not match the query"))
         }
     }
 

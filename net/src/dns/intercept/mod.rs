@@ -106,9 +106,10 @@ impl Interceptors {
                 .running
                 .values()
                 .any(|it| it.namespace == old.namespace);
-            old.stop(match is_replaced {
-                true => Cleanup::Keep,
-                false => Cleanup::Remove,
+            old.stop(if is_replaced {
+                Cleanup::Keep
+            } else {
+                Cleanup::Remove
             })
         });
         if timeout(WAIT_LIMIT, join_all(stopping)).await.is_err() {
@@ -232,13 +233,15 @@ impl Target {
 
     async fn remove_rules(self) {
         if let Err(error) = rules::remove().await {
-            let (pid, address) = (self.pid, self.address);
+            let pid = self.pid;
+            let address = self.address;
             tracing::warn!(%error, pid, %address, "cannot remove a container's DNS interception rules");
         }
     }
 
     fn log_failure(self, error: &io::Error) {
-        let (pid, address) = (self.pid, self.address);
+        let pid = self.pid;
+        let address = self.address;
         tracing::warn!(%error, pid, %address, "cannot intercept a container's DNS queries");
     }
 }

@@ -256,10 +256,8 @@ mod tests {
     #[test]
     fn a_key_or_root_of_another_is_refused() {
         let now = SystemTime::now();
-        let (ca, other) = (
-            Ca::create("c1", now).unwrap(),
-            Ca::create("c1", now).unwrap(),
-        );
+        let ca = Ca::create("c1", now).unwrap();
+        let other = Ca::create("c1", now).unwrap();
         let mine = identity(&ca, now);
         let stranger = NodeKey::generate().unwrap();
         assert!(matches!(

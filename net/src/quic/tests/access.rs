@@ -8,7 +8,7 @@ async fn a_node_reaches_the_node_that_it_names() {
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     let peer = connection.peer();
@@ -31,12 +31,12 @@ async fn the_server_learns_who_calls() {
     server.serve(router).unwrap();
     let client = cluster.endpoint("w1", Role::Worker);
     let known = client
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     assert_eq!(ask(&known, "who am I").await.unwrap(), "w1");
     let unknown = client
-        .connect_pinned(address(&server), cluster.ca.digest(), ECHO, PATIENCE)
+        .connect_pinned(address(&server), cluster.ca.digest(), ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     assert_eq!(ask(&unknown, "who am I").await.unwrap(), "nobody");
@@ -48,7 +48,7 @@ async fn another_node_than_the_named_one_is_refused() {
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);
     let error = client
-        .connect(address(&server), "m2", ECHO, PATIENCE)
+        .connect(address(&server), "m2", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert_eq!(
@@ -70,7 +70,7 @@ async fn a_worker_cannot_reach_a_manager_route_and_its_handler_never_runs() {
 
     let worker = cluster.endpoint("w1", Role::Worker);
     let error = worker
-        .connect(address(&server), "m1", CONTROL, PATIENCE)
+        .connect(address(&server), "m1", CONTROL, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(
@@ -81,7 +81,7 @@ async fn a_worker_cannot_reach_a_manager_route_and_its_handler_never_runs() {
 
     let manager = cluster.endpoint("m2", Role::Manager);
     let connection = manager
-        .connect(address(&server), "m1", CONTROL, PATIENCE)
+        .connect(address(&server), "m1", CONTROL, WAIT_LIMIT)
         .await
         .unwrap();
     eventually("the handler runs", || runs.load(Ordering::SeqCst) == 1).await;
@@ -96,7 +96,7 @@ async fn without_a_certificate_only_anonymous_routes_are_open() {
     let digest = cluster.ca.digest();
     for alpn in [ECHO, CONTROL] {
         let error = stranger
-            .connect_pinned(address(&server), digest, alpn, PATIENCE)
+            .connect_pinned(address(&server), digest, alpn, WAIT_LIMIT)
             .await
             .unwrap_err();
         assert!(
@@ -111,7 +111,7 @@ async fn without_a_certificate_only_anonymous_routes_are_open() {
         );
     }
     let connection = stranger
-        .connect_pinned(address(&server), digest, OPEN, PATIENCE)
+        .connect_pinned(address(&server), digest, OPEN, WAIT_LIMIT)
         .await
         .unwrap();
     assert_eq!(ask(&connection, "hello").await.unwrap(), "hello");
@@ -120,11 +120,12 @@ async fn without_a_certificate_only_anonymous_routes_are_open() {
 
 #[tokio::test]
 async fn nodes_of_two_clusters_refuse_each_other() {
-    let (ours, theirs) = (Cluster::new("c1"), Cluster::new("c2"));
+    let ours = Cluster::new("c1");
+    let theirs = Cluster::new("c2");
     let server = ours.serving_manager("m1");
     let stranger = theirs.endpoint("m1", Role::Manager);
     let error = stranger
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(matches!(error, DialError::NotTrusted { .. }), "{error:?}");
@@ -135,7 +136,7 @@ async fn nodes_of_two_clusters_refuse_each_other() {
     let careless = endpoint_with(identity, Limits::default());
     for alpn in [OPEN, ECHO, CONTROL] {
         let error = careless
-            .connect(address(&server), "m1", alpn, PATIENCE)
+            .connect(address(&server), "m1", alpn, WAIT_LIMIT)
             .await
             .unwrap_err();
         assert!(
@@ -151,13 +152,14 @@ async fn nodes_of_two_clusters_refuse_each_other() {
 
 #[tokio::test]
 async fn a_certificate_of_the_same_cluster_id_but_another_root_is_refused() {
-    let (ours, theirs) = (Cluster::new("c1"), Cluster::new("c1"));
+    let ours = Cluster::new("c1");
+    let theirs = Cluster::new("c1");
     let server = ours.serving_manager("m1");
     let both = format!("{}{}", theirs.ca.root_pem(), ours.ca.root_pem());
     let identity = theirs.identity_trusting("m2", Role::Manager, &both);
     let forger = endpoint_with(identity, Limits::default());
     let error = forger
-        .connect(address(&server), "m1", OPEN, PATIENCE)
+        .connect(address(&server), "m1", OPEN, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(
@@ -174,12 +176,12 @@ async fn any_manager_will_do_but_no_worker() {
     worker.serve(echo_routes()).unwrap();
     let client = cluster.endpoint("w2", Role::Worker);
     let connection = client
-        .connect_any_manager(address(&manager), ECHO, PATIENCE)
+        .connect_any_manager(address(&manager), ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     assert_eq!(connection.peer().node_id(), Some("m1"));
     let error = client
-        .connect_any_manager(address(&worker), ECHO, PATIENCE)
+        .connect_any_manager(address(&worker), ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(
@@ -194,7 +196,7 @@ async fn a_protocol_that_the_peer_does_not_speak_is_named() {
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);
     let error = client
-        .connect(address(&server), "m1", "test-unknown/1", PATIENCE)
+        .connect(address(&server), "m1", "test-unknown/1", WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(
@@ -224,7 +226,7 @@ async fn an_expired_certificate_is_refused_in_both_directions() {
     old.serve(echo_routes()).unwrap();
     let server = cluster.serving_manager("m1");
     let error = old
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(
@@ -232,7 +234,7 @@ async fn an_expired_certificate_is_refused_in_both_directions() {
         "{error:?}"
     );
     let error = server
-        .connect(address(&old), "old", ECHO, PATIENCE)
+        .connect(address(&old), "old", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(

@@ -7,7 +7,7 @@ async fn endpoint_can_call_itself() {
     let cluster = Cluster::new("c1");
     let endpoint = cluster.serving_manager("m1");
     let connection = endpoint
-        .connect(address(&endpoint), "m1", CONTROL, PATIENCE)
+        .connect(address(&endpoint), "m1", CONTROL, WAIT_LIMIT)
         .await
         .unwrap();
     assert_eq!(ask(&connection, "me").await.unwrap(), "me");
@@ -24,12 +24,12 @@ async fn wildcard_endpoint_serves_and_dials() {
     let client = cluster.endpoint("w1", Role::Worker);
     client.serve(echo_routes()).unwrap();
     let there = client
-        .connect(format!("127.0.0.1:{port}"), "m1", ECHO, PATIENCE)
+        .connect(format!("127.0.0.1:{port}"), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     assert_eq!(ask(&there, "there").await.unwrap(), "there");
     let back = server
-        .connect(address(&client), "w1", ECHO, PATIENCE)
+        .connect(address(&client), "w1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     assert_eq!(ask(&back, "back").await.unwrap(), "back");
@@ -42,11 +42,14 @@ async fn a_name_is_resolved_and_a_bad_one_explained() {
     let client = cluster.endpoint("w1", Role::Worker);
     let port = address(&server).port();
     let named = client
-        .connect(format!("localhost:{port}"), "m1", ECHO, PATIENCE)
+        .connect(format!("localhost:{port}"), "m1", ECHO, WAIT_LIMIT)
         .await;
     assert!(named.is_ok(), "{named:?}");
     for bad in ["no-port", "127.0.0.1:99999", ""] {
-        let error = client.connect(bad, "m1", ECHO, PATIENCE).await.unwrap_err();
+        let error = client
+            .connect(bad, "m1", ECHO, WAIT_LIMIT)
+            .await
+            .unwrap_err();
         assert!(
             matches!(&error, DialError::Unreachable { address, .. } if address == bad),
             "{error:?}"
@@ -74,7 +77,7 @@ async fn closing_notifies_peers_stops_handlers_and_frees_the_port() {
     let server = cluster.serving_manager("m1");
     let port = address(&server);
     let client = cluster.endpoint("w1", Role::Worker);
-    let connection = client.connect(port, "m1", ECHO, PATIENCE).await.unwrap();
+    let connection = client.connect(port, "m1", ECHO, WAIT_LIMIT).await.unwrap();
     within("the close", server.close(Duration::from_secs(5))).await;
     let lost = within("the event is reported", connection.closed()).await;
     assert!(
@@ -82,7 +85,7 @@ async fn closing_notifies_peers_stops_handlers_and_frees_the_port() {
         "{lost:?}"
     );
     let error = server
-        .connect(address(&client), "w1", ECHO, PATIENCE)
+        .connect(address(&client), "w1", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert_eq!(error, DialError::Closed);
@@ -109,7 +112,7 @@ async fn stuck_handler_is_dropped_when_the_endpoint_closes() {
     server.serve(router).unwrap();
     let client = cluster.endpoint("w1", Role::Worker);
     let _connection = client
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     eventually("the handler runs", || Arc::strong_count(&alive) == 3).await;
@@ -128,7 +131,7 @@ async fn handler_does_not_keep_the_endpoint_alive() {
         async move { drop((inside, connection)) }
     });
     server.serve(router).unwrap();
-    within("the close", server.close(PATIENCE)).await;
+    within("the close", server.close(WAIT_LIMIT)).await;
     drop(server);
     eventually("the port is free", || {
         std::net::UdpSocket::bind(port).is_ok()
@@ -142,7 +145,7 @@ async fn dropping_the_last_handle_closes_the_endpoint() {
     let server = cluster.serving_manager("m1");
     let port = address(&server);
     let client = cluster.endpoint("w1", Role::Worker);
-    let connection = client.connect(port, "m1", ECHO, PATIENCE).await.unwrap();
+    let connection = client.connect(port, "m1", ECHO, WAIT_LIMIT).await.unwrap();
     drop(server);
     within("the event is reported", connection.closed()).await;
     eventually("the port is free", || {
@@ -159,7 +162,7 @@ async fn routes_can_be_replaced_while_connections_stay() {
         .serve(Router::new().route(ECHO, Access::Node, echo))
         .unwrap();
     let client = cluster.endpoint("m2", Role::Manager);
-    let connect = |alpn| client.connect(address(&server), "m1", alpn, PATIENCE);
+    let connect = |alpn| client.connect(address(&server), "m1", alpn, WAIT_LIMIT);
     let before = connect(ECHO).await.unwrap();
     let error = connect(CONTROL).await.unwrap_err();
     assert!(
@@ -210,7 +213,7 @@ async fn unresponsive_peer_is_lost_after_the_idle_timeout() {
     let server = Killable::start(cluster.identity("m1", Role::Manager), Limits::default());
     let client = endpoint_with(cluster.identity("w1", Role::Worker), limits);
     let connection = client
-        .connect(server.address, "m1", ECHO, PATIENCE)
+        .connect(server.address, "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     server.kill();

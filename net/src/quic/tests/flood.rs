@@ -59,7 +59,7 @@ async fn half_open_handshakes_are_bounded_and_do_not_keep_a_node_out() {
     for _ in 0..5 {
         assert!(server.stats().pending <= 8 + 1);
         let connection = client
-            .connect(address(&server), "m1", ECHO, PATIENCE)
+            .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
             .await
             .unwrap();
         assert_eq!(ask(&connection, "hello").await.unwrap(), "hello");
@@ -75,7 +75,7 @@ async fn packets_that_are_no_quic_are_ignored() {
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);
     let before = client
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     let noise = UdpSocket::bind(loopback()).await.unwrap();
@@ -89,7 +89,7 @@ async fn packets_that_are_no_quic_are_ignored() {
     }
     assert_eq!(ask(&before, "still up").await.unwrap(), "still up");
     let after = client
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     assert_eq!(ask(&after, "and open").await.unwrap(), "and open");
@@ -106,7 +106,8 @@ async fn connections_without_a_certificate_are_bounded_per_address() {
     let server = endpoint_with(cluster.identity("m1", Role::Manager), limits);
     server.serve(echo_routes()).unwrap();
     let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
-    let connect = || stranger.connect_pinned(address(&server), cluster.ca.digest(), OPEN, PATIENCE);
+    let connect =
+        || stranger.connect_pinned(address(&server), cluster.ca.digest(), OPEN, WAIT_LIMIT);
     let _held = [connect().await.unwrap(), connect().await.unwrap()];
     assert!(matches!(
         connect().await.unwrap_err(),
@@ -118,7 +119,7 @@ async fn connections_without_a_certificate_are_bounded_per_address() {
     let member = cluster.endpoint("w1", Role::Worker);
     assert!(
         member
-            .connect(address(&server), "m1", ECHO, PATIENCE)
+            .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
             .await
             .is_ok()
     );
@@ -132,7 +133,7 @@ async fn unauthenticated_peer_cannot_exceed_the_stream_limit() {
     server.serve(router).unwrap();
     let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
     let connection = stranger
-        .connect_pinned(address(&server), cluster.ca.digest(), OPEN, PATIENCE)
+        .connect_pinned(address(&server), cluster.ca.digest(), OPEN, WAIT_LIMIT)
         .await
         .unwrap();
     let mut held = Vec::new();

@@ -28,7 +28,7 @@ async fn sessions(max_frame: usize) -> (Endpoint, Endpoint, Connection) {
     server.serve(router).unwrap();
     let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     (server, client, connection)
@@ -95,7 +95,7 @@ async fn a_stream_that_ends_within_a_frame_is_torn() {
     server.serve(router).unwrap();
     let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     let mut stream = connection.open_framed(MAX).await.unwrap();

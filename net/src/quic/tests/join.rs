@@ -24,12 +24,15 @@ async fn a_node_joins_with_a_token_and_is_a_member_at_once() {
     let cluster = Arc::new(Cluster::new("c1"));
     let token = Token::generate(cluster.ca.digest());
     let server = cluster.endpoint("m1", Role::Manager);
-    let (signer, secret) = (Arc::clone(&cluster), token.clone());
+    let signer = Arc::clone(&cluster);
+    let secret = token.clone();
     let router = echo_routes().route(OPEN, Access::Anonymous, move |connection| {
-        let (signer, secret) = (Arc::clone(&signer), secret.clone());
+        let signer = Arc::clone(&signer);
+        let secret = secret.clone();
         async move {
             let answer = move |_peer, request| {
-                let (signer, secret) = (Arc::clone(&signer), secret.clone());
+                let signer = Arc::clone(&signer);
+                let secret = secret.clone();
                 async move { sign(&signer, &secret, request).await }
             };
             serve_calls(connection, 1, 4096, answer).await;
@@ -39,26 +42,30 @@ async fn a_node_joins_with_a_token_and_is_a_member_at_once() {
 
     let joiner = Endpoint::bind_anonymous(loopback()).unwrap();
     let connection = joiner
-        .connect_pinned(address(&server), *token.digest(), OPEN, PATIENCE)
+        .connect_pinned(address(&server), *token.digest(), OPEN, WAIT_LIMIT)
         .await
         .unwrap();
     assert_eq!(connection.peer().node_id(), Some("m1"));
     let key = NodeKey::generate().unwrap();
     let request = Bytes::from(format!("{token}\n{}", key.csr().unwrap()));
-    let chain = call(&connection, request, PATIENCE, 1 << 16).await.unwrap();
+    let chain = call(&connection, request, WAIT_LIMIT, 1 << 16)
+        .await
+        .unwrap();
     let chain = String::from_utf8(chain.to_vec()).unwrap();
     let identity = NodeIdentity::from_pem(&chain, key, cluster.ca.root_pem()).unwrap();
     assert!(identity.trusts(token.digest()));
     joiner.adopt(identity).unwrap();
     joiner.serve(echo_routes()).unwrap();
 
-    let out = joiner.connect(address(&server), "m1", ECHO, PATIENCE).await;
+    let out = joiner
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
+        .await;
     assert_eq!(
         ask(&out.unwrap(), "as a member").await.unwrap(),
         "as a member"
     );
     let back = server
-        .connect(address(&joiner), "new-node", ECHO, PATIENCE)
+        .connect(address(&joiner), "new-node", ECHO, WAIT_LIMIT)
         .await;
     assert_eq!(
         ask(&back.unwrap(), "dialled back").await.unwrap(),
@@ -75,7 +82,7 @@ async fn a_manager_under_another_root_than_the_tokens_is_refused() {
         let mut digest = cluster.ca.digest();
         digest[bit / 8] ^= 1 << (bit % 8);
         let error = joiner
-            .connect_pinned(address(&server), digest, OPEN, PATIENCE)
+            .connect_pinned(address(&server), digest, OPEN, WAIT_LIMIT)
             .await
             .unwrap_err();
         assert!(matches!(error, DialError::WrongRoot { .. }), "{error:?}");
@@ -85,7 +92,8 @@ async fn a_manager_under_another_root_than_the_tokens_is_refused() {
 
 #[tokio::test]
 async fn showing_the_right_root_without_being_under_it_is_not_enough() {
-    let (real, fake) = (Cluster::new("c1"), Cluster::new("c1"));
+    let real = Cluster::new("c1");
+    let fake = Cluster::new("c1");
     let impostor = fake.identity("m1", Role::Manager);
     let chain = format!("{}{}", impostor.chain_pem(), real.ca.root_pem());
     let impostor =
@@ -94,7 +102,7 @@ async fn showing_the_right_root_without_being_under_it_is_not_enough() {
     server.serve(echo_routes()).unwrap();
     let joiner = Endpoint::bind_anonymous(loopback()).unwrap();
     let error = joiner
-        .connect_pinned(address(&server), real.ca.digest(), OPEN, PATIENCE)
+        .connect_pinned(address(&server), real.ca.digest(), OPEN, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(matches!(error, DialError::NotTrusted { .. }), "{error:?}");
@@ -107,7 +115,7 @@ async fn a_worker_cannot_pass_for_a_manager_to_one_who_joins() {
     worker.serve(echo_routes()).unwrap();
     let joiner = Endpoint::bind_anonymous(loopback()).unwrap();
     let error = joiner
-        .connect_pinned(address(&worker), cluster.ca.digest(), OPEN, PATIENCE)
+        .connect_pinned(address(&worker), cluster.ca.digest(), OPEN, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(matches!(error, DialError::NotManager { .. }), "{error:?}");
@@ -120,12 +128,12 @@ async fn endpoint_without_identity_neither_dials_members_nor_accepts() {
     let nobody = Endpoint::bind_anonymous(loopback()).unwrap();
     nobody.serve(echo_routes()).unwrap();
     let error = nobody
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert_eq!(error, DialError::NoIdentity);
     let error = server
-        .connect(address(&nobody), "x", ECHO, PATIENCE)
+        .connect(address(&nobody), "x", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(

@@ -8,7 +8,7 @@ async fn a_renewed_certificate_is_shown_next_while_old_connections_live_on() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);
-    let connect = || client.connect(address(&server), "m1", ECHO, PATIENCE);
+    let connect = || client.connect(address(&server), "m1", ECHO, WAIT_LIMIT);
     let before = connect().await.unwrap();
     let first = before.peer_certificate();
     server.adopt(cluster.identity("m1", Role::Manager)).unwrap();
@@ -24,14 +24,15 @@ async fn a_renewed_certificate_is_shown_next_while_old_connections_live_on() {
 
 #[tokio::test]
 async fn a_root_that_is_added_is_trusted_from_the_next_handshake_on() {
-    let (old, new) = (Cluster::new("c1"), Cluster::new("c1"));
+    let old = Cluster::new("c1");
+    let new = Cluster::new("c1");
     let server = old.serving_manager("m1");
     let both = format!("{}{}", old.ca.root_pem(), new.ca.root_pem());
     let client = endpoint_with(
         new.identity_trusting("w1", Role::Worker, &both),
         Limits::default(),
     );
-    let connect = || client.connect(address(&server), "m1", ECHO, PATIENCE);
+    let connect = || client.connect(address(&server), "m1", ECHO, WAIT_LIMIT);
     let error = connect().await.unwrap_err();
     assert!(
         matches!(error, DialError::NotTrustedThere { .. }),
@@ -45,7 +46,8 @@ async fn a_root_that_is_added_is_trusted_from_the_next_handshake_on() {
 
 #[tokio::test]
 async fn peers_under_a_retired_root_can_be_disconnected() {
-    let (old, new) = (Cluster::new("c1"), Cluster::new("c1"));
+    let old = Cluster::new("c1");
+    let new = Cluster::new("c1");
     let server = old.serving_manager("m1");
     let both = format!("{}{}", old.ca.root_pem(), new.ca.root_pem());
     server
@@ -57,20 +59,19 @@ async fn peers_under_a_retired_root_can_be_disconnected() {
             Limits::default(),
         )
     };
-    let (former, present) = (endpoint(&old, "w1"), endpoint(&new, "w2"));
+    let previous = endpoint(&old, "w1");
+    let present = endpoint(&new, "w2");
     let connect = |endpoint: Endpoint| {
         let server = address(&server);
         async move {
             endpoint
-                .connect(server, "m1", ECHO, PATIENCE)
+                .connect(server, "m1", ECHO, WAIT_LIMIT)
                 .await
                 .unwrap()
         }
     };
-    let (gone, kept) = (
-        connect(former.clone()).await,
-        connect(present.clone()).await,
-    );
+    let gone = connect(previous.clone()).await;
+    let kept = connect(present.clone()).await;
     assert_eq!(gone.peer().key, kept.peer().key);
     assert_eq!(server.end_untrusted(), 0, "both are trusted");
 
@@ -85,15 +86,13 @@ async fn peers_under_a_retired_root_can_be_disconnected() {
 async fn disconnect_closes_live_connections_of_that_node_only() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let (one, two) = (
-        cluster.endpoint("w1", Role::Worker),
-        cluster.endpoint("w2", Role::Worker),
-    );
+    let one = cluster.endpoint("w1", Role::Worker);
+    let two = cluster.endpoint("w2", Role::Worker);
     let connect = |endpoint: Endpoint| {
         let server = address(&server);
         async move {
             endpoint
-                .connect(server, "m1", ECHO, PATIENCE)
+                .connect(server, "m1", ECHO, WAIT_LIMIT)
                 .await
                 .unwrap()
         }
@@ -120,7 +119,7 @@ async fn disconnect_closes_connections_that_we_dialled_too() {
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("m2", Role::Manager);
     let connection = client
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     assert_eq!(client.disconnect("m1"), 1);
@@ -140,7 +139,7 @@ async fn removed_node_is_rejected_inbound_and_outbound() {
         _ => Ok(()),
     });
     let error = removed
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(
@@ -148,7 +147,7 @@ async fn removed_node_is_rejected_inbound_and_outbound() {
         "{error:?}"
     );
     let error = server
-        .connect(address(&removed), "w1", ECHO, PATIENCE)
+        .connect(address(&removed), "w1", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(matches!(error, DialError::NotTrusted { .. }), "{error:?}");
@@ -160,7 +159,7 @@ async fn a_demoted_manager_loses_manager_connections_and_keeps_the_others() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let demoted = cluster.endpoint("m2", Role::Manager);
-    let connect = |alpn| demoted.connect(address(&server), "m1", alpn, PATIENCE);
+    let connect = |alpn| demoted.connect(address(&server), "m1", alpn, WAIT_LIMIT);
     let control = connect(CONTROL).await.unwrap();
     let plain = connect(ECHO).await.unwrap();
     server.set_admission(|peer: &PeerIdentity, access, _| {
@@ -191,7 +190,7 @@ async fn one_node_cannot_hold_more_connections_than_allowed() {
     let server = endpoint_with(cluster.identity("m1", Role::Manager), limits);
     server.serve(echo_routes()).unwrap();
     let greedy = cluster.endpoint("w1", Role::Worker);
-    let connect = || greedy.connect(address(&server), "m1", ECHO, PATIENCE);
+    let connect = || greedy.connect(address(&server), "m1", ECHO, WAIT_LIMIT);
     let mut held = vec![connect().await.unwrap(), connect().await.unwrap()];
     assert!(matches!(
         connect().await.unwrap_err(),
@@ -203,7 +202,7 @@ async fn one_node_cannot_hold_more_connections_than_allowed() {
     let other = cluster.endpoint("w2", Role::Worker);
     assert!(
         other
-            .connect(address(&server), "m1", ECHO, PATIENCE)
+            .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
             .await
             .is_ok()
     );
@@ -223,7 +222,7 @@ async fn a_connection_without_a_certificate_ends_after_its_lifetime() {
     server.serve(echo_routes()).unwrap();
     let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
     let connection = stranger
-        .connect_pinned(address(&server), cluster.ca.digest(), OPEN, PATIENCE)
+        .connect_pinned(address(&server), cluster.ca.digest(), OPEN, WAIT_LIMIT)
         .await
         .unwrap();
     let lost = within("its lifetime has expired", connection.closed()).await;
@@ -248,7 +247,7 @@ async fn datagrams_pass_in_both_directions_and_too_large_ones_are_refused() {
     server.serve(router).unwrap();
     let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     let datagram = Bytes::from(vec![7; 1100]);

@@ -25,7 +25,7 @@ const CONTROL: &str = "test-control/1";
 const OPEN: &str = "test-open/1";
 
 /// A generous timeout for loaded hosts. Passing tests never wait for it.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 struct Cluster {
     ca: Ca,
@@ -93,7 +93,7 @@ async fn ask(connection: &Connection, request: &'static str) -> Result<Bytes, Ca
     call(
         connection,
         Bytes::from_static(request.as_bytes()),
-        PATIENCE,
+        WAIT_LIMIT,
         1 << 20,
     )
     .await
@@ -109,9 +109,9 @@ async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(PATIENCE, future).await {
+    match tokio::time::timeout(WAIT_LIMIT, future).await {
         Ok(value) => value,
-        Err(_) => panic!("not within {PATIENCE:?}: {what}"),
+        Err(_) => panic!("not within {WAIT_LIMIT:?}: {what}"),
     }
 }
 
@@ -172,7 +172,7 @@ impl Killable {
     /// Stops the runtime first, so that the endpoint's close packets are never sent.
     fn kill(self) {
         let runtime = self.runtime;
-        let ended = std::thread::spawn(move || runtime.shutdown_timeout(PATIENCE)).join();
+        let ended = std::thread::spawn(move || runtime.shutdown_timeout(WAIT_LIMIT)).join();
         assert!(ended.is_ok());
         drop(self.endpoint);
     }

@@ -21,7 +21,7 @@ async fn callers_share_one_connection_and_one_dial() {
     let client = cluster.endpoint("w1", Role::Worker);
     let pool = pool(&client);
     pool.set_address("m1", address(&server));
-    let calls = (0..50).map(|_| pool.call("m1", ECHO, Bytes::from_static(b"?"), PATIENCE, MAX));
+    let calls = (0..50).map(|_| pool.call("m1", ECHO, Bytes::from_static(b"?"), WAIT_LIMIT, MAX));
     for answer in futures::future::join_all(calls).await {
         assert_eq!(answer.unwrap(), "?");
     }
@@ -36,8 +36,8 @@ async fn each_protocol_has_its_own_connection() {
     let client = cluster.endpoint("m2", Role::Manager);
     let pool = pool(&client);
     pool.set_address("m1", address(&server));
-    let one = pool.get("m1", ECHO, PATIENCE).await.unwrap();
-    let two = pool.get("m1", CONTROL, PATIENCE).await.unwrap();
+    let one = pool.get("m1", ECHO, WAIT_LIMIT).await.unwrap();
+    let two = pool.get("m1", CONTROL, WAIT_LIMIT).await.unwrap();
     assert_eq!((one.alpn(), two.alpn()), (ECHO, CONTROL));
     assert_eq!(client.stats().connections, 2);
 }
@@ -56,13 +56,14 @@ async fn a_node_without_an_address_is_an_error_at_once() {
 #[tokio::test]
 async fn a_node_that_moved_is_called_at_its_new_address() {
     let cluster = Cluster::new("c1");
-    let (old, new) = (cluster.serving_manager("m1"), cluster.serving_manager("m1"));
+    let old = cluster.serving_manager("m1");
+    let new = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);
     let pool = pool(&client);
     pool.set_address("m1", address(&old));
-    let before = pool.get("m1", ECHO, PATIENCE).await.unwrap();
+    let before = pool.get("m1", ECHO, WAIT_LIMIT).await.unwrap();
     pool.set_address("m1", address(&new));
-    let after = pool.get("m1", ECHO, PATIENCE).await.unwrap();
+    let after = pool.get("m1", ECHO, WAIT_LIMIT).await.unwrap();
     assert_eq!(before.peer().addr, address(&old));
     assert_eq!(after.peer().addr, address(&new));
 }
@@ -74,7 +75,7 @@ async fn a_connection_that_was_closed_is_replaced() {
     let client = cluster.endpoint("w1", Role::Worker);
     let pool = pool(&client);
     pool.set_address("m1", address(&server));
-    let first = pool.get("m1", ECHO, PATIENCE).await.unwrap();
+    let first = pool.get("m1", ECHO, WAIT_LIMIT).await.unwrap();
     server.disconnect("w1");
     within("the event is reported", first.closed()).await;
     assert_eq!(request(&pool, "m1").await.unwrap(), "?");
@@ -87,7 +88,7 @@ async fn refusals_reach_every_caller() {
     let client = cluster.endpoint("w1", Role::Worker);
     let pool = pool(&client);
     pool.set_address("m1", address(&server));
-    let gets = (0..10).map(|_| pool.get("m1", CONTROL, PATIENCE));
+    let gets = (0..10).map(|_| pool.get("m1", CONTROL, WAIT_LIMIT));
     for result in futures::future::join_all(gets).await {
         let error = result.unwrap_err();
         assert!(
@@ -140,7 +141,7 @@ async fn comes_back(start: fn(NodeIdentity, Limits) -> Killable) {
     let client = endpoint_with(cluster.identity("w1", Role::Worker), patient_limits());
     let pool = pool(&client);
     pool.set_address("m1", first.address);
-    let old = pool.get("m1", ECHO, PATIENCE).await.unwrap();
+    let old = pool.get("m1", ECHO, WAIT_LIMIT).await.unwrap();
     let address = first.address;
     first.kill();
     let error = request(&pool, "m1").await.unwrap_err();

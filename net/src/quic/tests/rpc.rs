@@ -10,7 +10,7 @@ async fn pair(router: Router) -> (Endpoint, Endpoint, Connection) {
     server.serve(router).unwrap();
     let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
-        .connect(address(&server), "m1", ECHO, PATIENCE)
+        .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     (server, client, connection)
@@ -21,7 +21,7 @@ async fn answers_of_all_sizes_arrive_whole() {
     let (_server, _client, connection) = pair(echo_routes()).await;
     for size in [0, 1, 3, 4, 1_000, 65_536, 1 << 20] {
         let request: Bytes = (0..size).map(|n: u32| n as u8).collect();
-        let answer = call(&connection, request.clone(), PATIENCE, 1 << 20).await;
+        let answer = call(&connection, request.clone(), WAIT_LIMIT, 1 << 20).await;
         assert_eq!(answer.unwrap(), request);
     }
 }
@@ -32,7 +32,7 @@ async fn a_short_call_takes_about_one_packet() {
     let (_server, _client, connection) = pair(echo_routes()).await;
     let before = connection.sent().packets;
     for _ in 0..CALLS {
-        let asking = call(&connection, Bytes::from_static(b"?"), PATIENCE, 100);
+        let asking = call(&connection, Bytes::from_static(b"?"), WAIT_LIMIT, 100);
         asking.await.unwrap();
         // Yield, so that any trailing frames of a call get their own packet instead of riding with
         // the next call.
@@ -62,7 +62,7 @@ async fn a_peer_that_was_killed_costs_the_caller_its_deadline_and_no_more() {
     let server = Killable::start(cluster.identity("m1", Role::Manager), Limits::default());
     let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
-        .connect(server.address, "m1", ECHO, PATIENCE)
+        .connect(server.address, "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
     server.kill();
@@ -77,9 +77,9 @@ async fn messages_beyond_the_limits_are_refused_without_being_read() {
     let (_server, _client, connection) = pair(echo_routes()).await;
     let request = Bytes::from(vec![1; (1 << 20) + 1]);
     let got = request.len();
-    let error = call(&connection, request, PATIENCE, 1 << 21).await;
+    let error = call(&connection, request, WAIT_LIMIT, 1 << 21).await;
     assert_eq!(error.unwrap_err(), CallError::RequestTooLarge { got });
-    let error = call(&connection, Bytes::from(vec![1; 100]), PATIENCE, 99).await;
+    let error = call(&connection, Bytes::from(vec![1; 100]), WAIT_LIMIT, 99).await;
     assert_eq!(
         error.unwrap_err(),
         CallError::AnswerTooLarge {
@@ -138,12 +138,15 @@ async fn a_handler_that_panics_costs_one_call() {
 async fn no_more_handlers_run_at_once_than_allowed() {
     let running = Arc::new(AtomicUsize::new(0));
     let most = Arc::new(AtomicUsize::new(0));
-    let (now, peak) = (Arc::clone(&running), Arc::clone(&most));
+    let now = Arc::clone(&running);
+    let peak = Arc::clone(&most);
     let router = Router::new().route(ECHO, Access::Node, move |connection| {
-        let (now, peak) = (Arc::clone(&now), Arc::clone(&peak));
+        let now = Arc::clone(&now);
+        let peak = Arc::clone(&peak);
         async move {
             let handler = move |_, request| {
-                let (now, peak) = (Arc::clone(&now), Arc::clone(&peak));
+                let now = Arc::clone(&now);
+                let peak = Arc::clone(&peak);
                 async move {
                     peak.fetch_max(now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                     tokio::task::yield_now().await;

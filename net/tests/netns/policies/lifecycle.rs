@@ -68,7 +68,8 @@ struct Flood {
 impl Flood {
     fn start(from: &str, to: &str) -> Self {
         let bind = |space| inside(space, || UdpSocket::bind("0.0.0.0:9000").unwrap());
-        let (sender, receiver) = (bind(from), bind(to));
+        let sender = bind(from);
+        let receiver = bind(to);
         let (stop, stopped) = channel();
         let thread = thread::spawn(move || {
             while stopped.try_recv() == Err(TryRecvError::Empty) {

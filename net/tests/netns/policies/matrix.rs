@@ -199,7 +199,8 @@ fn the_egress_matrix_holds() {
 #[test]
 fn an_isolated_container_reaches_itself_and_cannot_use_another_source_address() {
     let mut cluster = Cluster::new();
-    let (target, other) = (cluster.space(TARGET).to_owned(), "fd00:0:0:1::99");
+    let target = cluster.space(TARGET).to_owned();
+    let other = "fd00:0:0:1::99";
     ip(
         &target,
         &format!("addr add {other}/64 dev eth0 nodad preferred_lft 0"),

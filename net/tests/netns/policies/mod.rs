@@ -196,7 +196,8 @@ fn forget_flows(space: &str) {
         v4: "0.0.0.0/0".parse().unwrap(),
         v6: Some("fd00:0:0:1::/64".parse().unwrap()),
     };
-    let (inner, mut builder) = (space.to_owned(), Builder::new_current_thread());
+    let inner = space.to_owned();
+    let mut builder = Builder::new_current_thread();
     let runtime = builder.on_thread_start(move || enter(&inner)).build();
     let forgotten = runtime.unwrap().block_on(Flows::Of(vec![all]).forget());
     forgotten.unwrap();

@@ -103,7 +103,8 @@ pub(super) fn scan(
         torn: None,
     };
     // The end of the last complete batch.
-    let (mut whole_records, mut whole_bytes) = (0, scan.good_bytes);
+    let mut whole_records = 0;
+    let mut whole_bytes = scan.good_bytes;
     let mut offset = SEGMENT_HEADER_BYTES;
     while offset < bytes.len() {
         match record::decode(&bytes[offset..], number, offset as u64, sealing) {
@@ -115,7 +116,8 @@ pub(super) fn scan(
                 scan.records.push(stored);
                 if is_end {
                     scan.next_batch = scan.next_batch.wrapping_add(1);
-                    (whole_records, whole_bytes) = (scan.records.len(), scan.good_bytes);
+                    whole_records = scan.records.len();
+                    whole_bytes = scan.good_bytes;
                 }
             }
             Err(Fault::Unknown(what)) => {
@@ -171,7 +173,8 @@ pub(super) fn scan(
 pub(super) fn reseal(number: u64, scan: &Scan, seal: &Seal) -> Vec<u8> {
     let mut bytes = encode_header(number, scan.first_batch).to_vec();
     for stored in &scan.records {
-        let (offset, batch) = (bytes.len() as u64, (stored.batch, stored.batch_end));
+        let offset = bytes.len() as u64;
+        let batch = (stored.batch, stored.batch_end);
         record::encode(
             &stored.record,
             number,

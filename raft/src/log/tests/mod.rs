@@ -352,11 +352,12 @@ fn a_purge_that_is_not_on_disk_yet_deletes_nothing() {
         }
     });
     disk.record();
-    let (held, before) = (disk.hold_syncs(), disk.operations());
+    let held = disk.hold_syncs();
+    let before = disk.operations();
     run(log.purge(log_id(1, 1, 2))).unwrap();
-    let patience = Instant::now() + Duration::from_secs(60);
+    let time_limit = Instant::now() + Duration::from_secs(60);
     while disk.operations() == before {
-        assert!(Instant::now() < patience, "the writer does nothing");
+        assert!(Instant::now() < time_limit, "the writer does nothing");
         std::thread::yield_now();
     }
     // The first purge is being written, and this one is still queued.

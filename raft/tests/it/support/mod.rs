@@ -26,7 +26,7 @@ pub(crate) const CALM: Timing = Timing {
 };
 
 /// Timeout for any event that must happen.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(120);
 
 /// A member of a test cluster.
 pub(crate) struct Node {
@@ -111,7 +111,8 @@ impl Cluster {
     }
 
     pub(crate) async fn start_at(&mut self, id: MemberId, addr: &str) {
-        let (view, gate) = (View::default(), Arc::new(Mutex::new(())));
+        let view = View::default();
+        let gate = Arc::new(Mutex::new(()));
         let machine = Store {
             view: view.clone(),
             gate: gate.clone(),
@@ -127,7 +128,7 @@ impl Cluster {
     /// Starts a member and makes it a voter.
     pub(crate) async fn join(&mut self, id: MemberId) {
         self.start(id).await;
-        self.change(|raft| async move { raft.add_member(member(id), PATIENCE).await })
+        self.change(|raft| async move { raft.add_member(member(id), WAIT_LIMIT).await })
             .await;
     }
 
@@ -137,7 +138,7 @@ impl Cluster {
     where
         F: Future<Output = Result<(), MembershipError>>,
     {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         loop {
             let leader = self.leader().await;
             let error = match change(self.nodes[&leader].raft.clone()).await {
@@ -179,7 +180,7 @@ impl Cluster {
 
     /// Waits for a leader that has a quorum, and returns its ID.
     pub(crate) async fn leader(&self) -> MemberId {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         loop {
             for (id, node) in &self.nodes {
                 if node.raft.status().is_leader()
@@ -211,7 +212,7 @@ impl Cluster {
 
     /// Sets a key on the current leader, retrying until the write is acknowledged.
     pub(crate) async fn set(&self, key: u64, value: u64) -> Applied {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         loop {
             let leader = self.leader().await;
             match self.nodes[&leader].raft.propose(encode(key, value)).await {
@@ -227,7 +228,7 @@ impl Cluster {
         let leader = self.leader().await;
         let index = self.nodes[&leader].raft.read_barrier().await.unwrap();
         for node in self.nodes.values() {
-            node.raft.wait_applied(index, PATIENCE).await.unwrap();
+            node.raft.wait_applied(index, WAIT_LIMIT).await.unwrap();
         }
         let wanted = self.values(leader);
         for id in self.nodes.keys() {
@@ -246,7 +247,7 @@ impl Cluster {
         id: MemberId,
         mut condition: impl FnMut(&Status) -> bool,
     ) -> Status {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         loop {
             let status = self.nodes[&id].raft.status();
             if condition(&status) {

@@ -115,7 +115,9 @@ impl Transport for Wire {
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let (net, from, to) = (self.net.clone(), self.from, to.clone());
+        let net = self.net.clone();
+        let from = self.from;
+        let to = to.clone();
         let trip = async move {
             let never = || futures::future::pending::<Result<Bytes, TransportError>>();
             let Some(delay) = net.travel(from, to.id) else {

@@ -62,7 +62,8 @@ fn disjoint_quorums_are_reported() {
         let sets = sets.iter().map(|set| set.iter().copied().collect());
         sets.collect()
     };
-    let (old, new) = (voters(&[&[1, 2, 3]]), voters(&[&[1, 4, 5]]));
+    let old = voters(&[&[1, 2, 3]]);
+    let new = voters(&[&[1, 4, 5]]);
     assert!(always_meet(&old, &voters(&[&[1, 2, 3, 4]])));
     assert!(!always_meet(&old, &new));
     let both = voters(&[&[1, 2, 3], &[1, 4, 5]]);

@@ -159,7 +159,8 @@ impl Attempt<'_> {
             self.reference
         ));
         let reference = format!("{}@{manifest}", self.repository);
-        let (engine, reference) = (&self.images.engine, reference.as_str());
+        let engine = &self.images.engine;
+        let reference = reference.as_str();
         let lookup = |auth: Option<SecretPayload>| async move {
             engine.find_in_registry(reference, auth.as_ref()).await
         };
@@ -210,7 +211,8 @@ impl Attempt<'_> {
         source: &ImageHolder,
         holders: &[ImageHolder],
     ) -> Result<Option<ObtainedImage>, RuntimeError> {
-        let (images, reference) = (self.images, self.reference);
+        let images = self.images;
+        let reference = self.reference;
         if let Some(local) = self.local.as_ref().filter(|local| local.is_native) {
             let aliases = images.records.provenance(&local.view).aliases;
             if local.view.id == source.image || aliases.contains(&source.image) {
@@ -286,7 +288,8 @@ impl Attempt<'_> {
     async fn fall_back(&mut self, is_nowhere: bool) -> Result<ObtainedImage, RuntimeError> {
         if let Some(local) = &self.local {
             let mut obtained = self.images.obtained(local, self.reference).await?;
-            let (id, platform) = (local.view.id, &local.view.platform);
+            let id = local.view.id;
+            let platform = &local.view.platform;
             obtained.warning = self.warning(&format!("the local image {id} ({platform})"));
             return Ok(obtained);
         }
@@ -303,7 +306,8 @@ impl Attempt<'_> {
     }
 
     fn warning(&self, used: &str) -> Option<String> {
-        let (reference, problems) = (self.reference, self.problems.join("; "));
+        let reference = self.reference;
+        let problems = self.problems.join("; ");
         let warning = format!("cannot pull {reference}, using {used}: {problems}");
         self.uses_registry.then_some(warning)
     }

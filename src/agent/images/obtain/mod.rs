@@ -52,9 +52,10 @@ impl Images {
             ImageOrigin::Local | ImageOrigin::Untracked => provenance.copied_from.is_none(),
             ImageOrigin::Registry | ImageOrigin::Unverified(_) => false,
         };
-        match is_final {
-            true => self.obtained(&local, reference).await.map(Some),
-            false => Ok(None),
+        if is_final {
+            self.obtained(&local, reference).await.map(Some)
+        } else {
+            Ok(None)
         }
     }
 
@@ -95,9 +96,10 @@ impl Images {
                     uses_registry,
                     problems: Vec::new(),
                 };
-                match reference.contains('@') {
-                    true => attempt.by_digest().await,
-                    false => attempt.by_tag().await,
+                if reference.contains('@') {
+                    attempt.by_digest().await
+                } else {
+                    attempt.by_tag().await
                 }
             }
         };
@@ -110,9 +112,10 @@ impl Images {
         local: &LocalImage,
         reference: &str,
     ) -> Result<ObtainedImage, RuntimeError> {
-        match local.is_direct {
-            true => Ok(ObtainedImage::default()),
-            false => self.obtained_by_id(local.view.id, reference).await,
+        if local.is_direct {
+            Ok(ObtainedImage::default())
+        } else {
+            self.obtained_by_id(local.view.id, reference).await
         }
     }
 

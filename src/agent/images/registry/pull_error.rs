@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn each_refusal_names_the_registry_and_what_helps() {
-        for (said, help) in [
+        for (text, help) in [
             ("manifest for web:2 not found: manifest unknown", ""),
             (
                 "pull access denied for web, repository does not exist or may require 'docker login'",
@@ -96,13 +96,13 @@ mod tests {
             ("received unexpected HTTP status: 502 Bad Gateway", ""),
             ("unexpected end of JSON input", ""),
         ] {
-            let refused = RuntimeError::Refused(said.to_owned());
-            let told = explained("reg.example:5000/web:2", refused).to_string();
-            let begins = format!("registry reg.example:5000: {said}");
-            let rest = told.strip_prefix(&begins).unwrap();
+            let refused = RuntimeError::Refused(text.to_owned());
+            let message = explained("reg.example:5000/web:2", refused).to_string();
+            let begins = format!("registry reg.example:5000: {text}");
+            let rest = message.strip_prefix(&begins).unwrap();
             assert!(
                 rest.contains(help) && rest.is_empty() == help.is_empty(),
-                "{told}"
+                "{message}"
             );
         }
         let passing = RuntimeError::Unavailable("gone".to_owned());

@@ -60,7 +60,8 @@ pub(super) fn read_parts(
     input: impl Read,
     mut emit: impl FnMut(Part) -> ControlFlow<()>,
 ) -> Result<(), TarError> {
-    let (position, limit) = (Cell::new(0), Cell::new(HEADERS_BYTES_MAX));
+    let position = Cell::new(0);
+    let limit = Cell::new(HEADERS_BYTES_MAX);
     let convert = |error: io::Error| {
         error.downcast().unwrap_or_else(|error| TarError::Damaged {
             at: position.get(),

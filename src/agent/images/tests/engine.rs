@@ -103,7 +103,8 @@ pub(super) struct Engine {
 impl Engine {
     /// Returns the image's id. In the containerd store, its index lists an arm64 build first.
     pub(super) fn add(&self, built: Built, name: &str) -> Digest {
-        let (mut id, mut files) = (built.id(), built.classic_files());
+        let mut id = built.id();
+        let mut files = built.classic_files();
         if self.uses_containerd.load(Ordering::SeqCst) {
             files.clear();
             let absent = json!({"digest": digest_of(b"another platform"), "size": 1});
@@ -241,12 +242,13 @@ impl ImageEngine for Engine {
             layers.push(layer);
         }
         let built = Built { config, layers };
-        let (id, files) = match uses_containerd {
-            true => (
+        let (id, files) = if uses_containerd {
+            (
                 Manifest::parse(&files["index.json"]).unwrap().manifests[0].digest,
                 files,
-            ),
-            false => (built.id(), built.classic_files()),
+            )
+        } else {
+            (built.id(), built.classic_files())
         };
         self.store(id, built, files);
         Ok(())
@@ -270,15 +272,16 @@ impl ImageEngine for Engine {
         reference: &str,
         _login: Option<&swarmr_spec::secret::SecretPayload>,
     ) -> Result<(), RuntimeError> {
-        match self
+        if self
             .published
             .lock()
             .unwrap()
             .iter()
             .any(|it| it == reference)
         {
-            true => Ok(()),
-            false => Err(RuntimeError::NoSuchImage("manifest unknown".to_owned())),
+            Ok(())
+        } else {
+            Err(RuntimeError::NoSuchImage("manifest unknown".to_owned()))
         }
     }
 }

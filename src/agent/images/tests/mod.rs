@@ -75,8 +75,10 @@ fn nodes(count: u128) -> Vec<Node> {
         .map(|number| {
             let id = NodeId::from_bits(number);
             let key = NodeKey::generate().unwrap();
-            let (csr, name) = (key.csr().unwrap(), id.to_string());
-            let (day, now) = (Duration::from_secs(86_400), SystemTime::now());
+            let csr = key.csr().unwrap();
+            let name = id.to_string();
+            let day = Duration::from_secs(86_400);
+            let now = SystemTime::now();
             let role = Certified::Worker;
             let chain = ca
                 .issue(&csr, &name, role, &cluster.to_string(), day, now)
@@ -91,14 +93,14 @@ fn nodes(count: u128) -> Vec<Node> {
         .collect();
     let members: Vec<ClusterMember> = doors
         .iter()
-        .map(|(node, door)| ClusterMember {
+        .map(|(node, endpoint)| ClusterMember {
             node: *node,
-            addr: door.local_addr().ok(),
+            addr: endpoint.local_addr().ok(),
         })
         .collect();
     let nodes = doors.into_iter();
     nodes
-        .map(|(id, door)| node(cluster, id, door, &members))
+        .map(|(id, endpoint)| node(cluster, id, endpoint, &members))
         .collect()
 }
 
@@ -182,7 +184,8 @@ async fn only_a_new_copy_of_a_missing_image_ends_the_wait_for_it() {
     let image = Built::new(&[layer(1, 100)]);
     nodes[1].engine.add(image.clone(), NAME);
     nodes[0].engine.add(Built::new(&[layer(2, 100)]), "init:1");
-    let (references, polls) = (["init:1", NAME], Duration::from_millis(1_500));
+    let references = ["init:1", NAME];
+    let polls = Duration::from_millis(1_500);
     // First another node gets it, then this one.
     for loader in [2, 0] {
         let mut arrival = Box::pin(nodes[0].images.arrival(&references));
@@ -203,7 +206,8 @@ fn layer(seed: u8, bytes: usize) -> Bytes {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_gets_each_layer_once_and_not_all_from_the_first() {
     let nodes = nodes(5);
-    let (base, app) = (layer(1, 5_300_000), layer(2, 70_000));
+    let base = layer(1, 5_300_000);
+    let app = layer(2, 70_000);
     let image = Built::new(&[base.clone(), app.clone(), app.clone()]);
     nodes[0].engine.add(image.clone(), NAME);
     // This node already has the base layer, under another name.

@@ -191,9 +191,10 @@ fn overlay(
         port: assignment.data_path_port,
         local_vtep: local_vtep(network, assignment, underlay),
         peer_sources: network.peer_sources.clone(),
-        underlay: match network.encrypted {
-            true => Some(DEVICE.to_owned()),
-            false => underlay.device.clone(),
+        underlay: if network.encrypted {
+            Some(DEVICE.to_owned())
+        } else {
+            underlay.device.clone()
         },
         mtu: overlay_mtu(network, underlay),
         subnet: net_subnet(network.subnet),
@@ -253,9 +254,10 @@ pub(crate) fn overlay_mtu(network: &AssignedNetwork, underlay: &Underlay) -> u32
     let paths = peers.filter_map(|peer| underlay.paths.get(&peer.node));
     let carried = paths.map(|path| u32::from(*path).saturating_sub(tunnel::OVERLAY_OVERHEAD));
     let carried = carried.fold(underlay.overlay_mtu, u32::min);
-    let mtu = match network.encrypted {
-        true => carried.saturating_sub(tunnel::OVERHEAD),
-        false => carried,
+    let mtu = if network.encrypted {
+        carried.saturating_sub(tunnel::OVERHEAD)
+    } else {
+        carried
     };
     // IPv6 requires an MTU of at least 1280.
     let least = if network.subnet6.is_some() { 1_280 } else { 0 };

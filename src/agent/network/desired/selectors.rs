@@ -80,9 +80,10 @@ fn add_port(
     let members = serving_members(selector, Some(position), out);
     let targets = members.iter();
     let targets = targets.filter_map(|it| Some((it.address, target(it, position)?)));
-    let targets: Vec<(Ipv4Addr, u16)> = match selector.api_server {
-        true => api_server::backends(assignment, out),
-        false => targets.collect(),
+    let targets: Vec<(Ipv4Addr, u16)> = if selector.api_server {
+        api_server::backends(assignment, out)
+    } else {
+        targets.collect()
     };
     let to_nodes = selector.api_server || selector.members.iter().any(|it| it.on_host);
     if let Some(published) = port.published {

@@ -188,7 +188,8 @@ mod tests {
 
     #[test]
     fn a_fault_is_reported_only_while_it_lasts() {
-        let (mut seen, start) = (BTreeMap::new(), Instant::now());
+        let mut seen = BTreeMap::new();
+        let start = Instant::now();
         let fault = || BTreeSet::from(["down".to_owned()]);
         assert!(lasting(&mut seen, fault(), start).is_empty());
         assert_eq!(lasting(&mut seen, fault(), start + GRACE), ["down"]);

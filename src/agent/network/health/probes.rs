@@ -71,7 +71,8 @@ impl Prober {
         let Some(assignment) = self.assignment.borrow().clone() else {
             return Vec::new();
         };
-        let (progress, gossip) = (self.progress.borrow(), self.gossip.borrow());
+        let progress = self.progress.borrow();
+        let gossip = self.gossip.borrow();
         let is_member = |node| assignment.members.0.iter().any(|it| it.node == node);
         let mut targets = Vec::new();
         for network in &assignment.networks {
@@ -84,9 +85,10 @@ impl Prober {
             targets.extend(peers.map(|peer| PeerTarget {
                 network: network.name.clone(),
                 encrypted: network.encrypted,
-                port: match network.encrypted {
-                    true => self.tunnel_port,
-                    false => assignment.data_path_port,
+                port: if network.encrypted {
+                    self.tunnel_port
+                } else {
+                    assignment.data_path_port
                 },
                 peer: peer.node,
                 address: peer.gateway,

@@ -36,14 +36,16 @@ pub(crate) fn of(assignment: &Assignment, out: &Exclusions) -> Vec<DnsNetwork> {
         };
         // Every namespace can join the network of pods, so its owner's short names are not public.
         let is_open = groups.len() > 1 && cluster::has_zone(assignment, network);
-        let mut records = match is_open {
-            true => Records::default(),
-            false => Records::of(&groups[&*network.namespace], Naming::All, out),
+        let mut records = if is_open {
+            Records::default()
+        } else {
+            Records::of(&groups[&*network.namespace], Naming::All, out)
         };
         records.add_standalone(network, out);
         if groups.len() > 1 {
             records = public_records(
-                (&network.namespace, records),
+                &network.namespace,
+                records,
                 is_open,
                 groups,
                 &namespaces,
@@ -77,9 +79,10 @@ pub(crate) fn of(assignment: &Assignment, out: &Exclusions) -> Vec<DnsNetwork> {
 /// Returns the key of a stack's names. Any service can claim any stack by its label, so the key
 /// includes the namespace.
 pub(super) fn stack_key(namespace: &str, stack: &str) -> String {
-    match namespace.is_empty() && !stack.contains('/') {
-        true => stack.to_owned(),
-        false => format!("{namespace}/{stack}"),
+    if namespace.is_empty() && !stack.contains('/') {
+        stack.to_owned()
+    } else {
+        format!("{namespace}/{stack}")
     }
 }
 
@@ -104,7 +107,8 @@ fn groups<'a>(assignment: &'a Assignment, network: &'a AssignedNetwork) -> Group
 /// names of all, and then `of_owner`. No namespace gets a name that has the form of another's.
 /// If the network `is_open` to all, the names of `default` count only with their suffix.
 fn public_records(
-    (owner, of_owner): (&str, Records),
+    owner: &str,
+    of_owner: Records,
     is_open: bool,
     groups: &Groups<'_>,
     namespaces: &BTreeSet<&str>,
@@ -184,7 +188,8 @@ fn contested_names(assignment: &Assignment) -> BTreeSet<String> {
     let of_selectors =
         selectors.flat_map(|it| Naming::All.names(&it.name, &it.namespace, &it.aliases));
     let outside = of_containers.chain(of_selectors).map(|name| (name, None));
-    let (mut owners, mut contested) = (BTreeMap::new(), BTreeSet::new());
+    let mut owners = BTreeMap::new();
+    let mut contested = BTreeSet::new();
     for (name, stack) in of_services.chain(outside) {
         let name = name.to_ascii_lowercase();
         if *owners.entry(name.clone()).or_insert(stack) != stack {

@@ -204,7 +204,8 @@ impl Records {
             "" => String::new(),
             namespace => short_name(namespace, &slot).to_owned(),
         };
-        let (hostname, id) = (endpoint.hostname.clone(), endpoint.container.clone());
+        let hostname = endpoint.hostname.clone();
+        let id = endpoint.container.clone();
         let mut names = vec![slot, container, hostname, id, short_slot];
         names.retain(|name| !name.is_empty());
         names

@@ -43,7 +43,8 @@ impl Draining {
         while let Some(first) = self.pending.front()
             && (first.version <= drained.max(self.version) || first.deadline <= now)
         {
-            (self.version, self.stamp) = (first.version, first.stamp);
+            self.version = first.version;
+            self.stamp = first.stamp;
             self.pending.pop_front();
         }
         self.stamp
@@ -64,7 +65,8 @@ mod tests {
 
     #[test]
     fn each_assignment_waits_for_its_own_version() {
-        let (mut draining, now) = (Draining::default(), Instant::now());
+        let mut draining = Draining::default();
+        let now = Instant::now();
         for (revision, version) in [(1, 1), (2, 1), (3, 2)] {
             draining.submit(stamp(revision), version, now);
         }
@@ -75,7 +77,8 @@ mod tests {
 
     #[test]
     fn later_assignments_do_not_extend_the_wait() {
-        let (mut draining, start) = (Draining::default(), Instant::now());
+        let mut draining = Draining::default();
+        let start = Instant::now();
         draining.submit(stamp(1), 1, start);
         draining.submit(stamp(2), 2, start + TIMEOUT / 2);
         assert_eq!(draining.deadline(), Some(start + TIMEOUT));

@@ -126,7 +126,8 @@ fn is_own_address(address: Ipv4Addr) -> bool {
 
 impl Tracker {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let (mut draining, mut index) = (Draining::default(), 0);
+        let mut draining = Draining::default();
+        let mut index = 0;
         loop {
             let submitted = *self.submitted.borrow_and_update();
             let proxy = self.proxy.borrow_and_update().clone();

@@ -91,9 +91,10 @@ fn record(
     network: Attachable,
     endpoint: &StandaloneEndpoint,
 ) -> Option<AttachedContainer> {
-    let address = match network.is_overlay {
-        true => Some(endpoint.address?),
-        false => None,
+    let address = if network.is_overlay {
+        Some(endpoint.address?)
+    } else {
+        None
     };
     let short_id: String = container.id.chars().take(SHORT_ID).collect();
     let mut names: Vec<String> = Vec::new();
@@ -172,7 +173,8 @@ mod tests {
 
     #[test]
     fn a_container_is_reported_once_and_removed_when_it_is_gone() {
-        let (none, mut recorded) = (BTreeSet::new(), reserved(&[]));
+        let none = BTreeSet::new();
+        let mut recorded = reserved(&[]);
         let first = changes(&networks(), &[container(5)], None, &none, &[]);
         assert_eq!(first.updated[0].names, ["c5", "050505050505", "host", "db"]);
         assert_eq!((first.updated.len(), first.updated[0].mac), (1, None));
@@ -184,7 +186,8 @@ mod tests {
 
     #[test]
     fn rejected_containers_do_not_hold_up_the_others() {
-        let (none, many): (_, Vec<_>) = (BTreeSet::new(), (10..17).map(container).collect());
+        let none = BTreeSet::new();
+        let many: Vec<_> = (10..17).map(container).collect();
         let rejected = changes(&networks(), &many, None, &none, &[]).updated;
         let next = changes(&networks(), &many, Some(&reserved(&[1])), &none, &rejected);
         assert_eq!((next.updated[0].name(), next.released.len()), ("c16", 1));
@@ -192,7 +195,8 @@ mod tests {
 
     #[test]
     fn reservations_are_kept_while_pending_or_while_containers_are_unreported() {
-        let (recorded, pending) = (reserved(&[1, 2]), [RequestId::from_bits(2)].into());
+        let recorded = reserved(&[1, 2]);
+        let pending = [RequestId::from_bits(2)].into();
         let many: Vec<_> = (10..30).map(container).collect();
         let batch = changes(&networks(), &many, Some(&recorded), &pending, &[]);
         assert!(batch.is_within_limits() && batch.released.is_empty());

@@ -127,7 +127,8 @@ impl Tracker {
         registry: &dyn AttachmentRegistry,
         request: AttachRequest,
     ) -> Result<ReservedAttachment, AttachError> {
-        let (id, name) = (request.id, request.network.clone());
+        let id = request.id;
+        let name = request.network.clone();
         self.pending().insert(id);
         let pending = Pending {
             tracker: self.clone(),
@@ -151,14 +152,16 @@ impl Tracker {
             let mut reservations = assignment.attachments.as_ref()?.reservations.iter();
             Some((assignment.clone(), *reservations.find(|it| it.id == id)?))
         };
-        let (mut assignments, mut found) = (self.assignment.clone(), None);
+        let mut assignments = self.assignment.clone();
+        let mut found = None;
         let assigned = assignments.wait_for(|assignment| {
             found = find(assignment);
             found.is_some()
         });
         drop(assigned.await.map_err(stopped)?);
         let (assignment, reservation) = found.ok_or("it was not assigned")?;
-        let (network, mut progress) = (reservation.network, self.progress.clone());
+        let network = reservation.network;
+        let mut progress = self.progress.clone();
         let settled = progress.wait_for(|it| {
             let is_installed = it.in_force.contains(&network) && it.applied >= assignment.stamp;
             is_installed || !it.present.contains(&network) && it.problems.contains_key(&network)
@@ -195,7 +198,8 @@ impl Tracker {
     /// Scans the engine now, and waits briefly until the resolver and the managers know the result.
     pub async fn refresh(&self) {
         let number = self.request_scan();
-        let (mut progress, mut reported) = (self.progress.clone(), self.reported.subscribe());
+        let mut progress = self.progress.clone();
+        let mut reported = self.reported.subscribe();
         let done = async {
             drop(progress.wait_for(|it| it.scan >= number).await);
             drop(reported.wait_for(|it| *it >= number).await);
@@ -219,8 +223,8 @@ impl Tracker {
     }
 
     async fn follow(&self, report: &watch::Sender<(u64, AttachmentChanges)>) {
-        let (mut assignments, mut requested) =
-            (self.assignment.clone(), self.requested.subscribe());
+        let mut assignments = self.assignment.clone();
+        let mut requested = self.requested.subscribe();
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         let mut events: Option<BoxStream<'static, ()>> = None;
         loop {
@@ -300,12 +304,14 @@ impl Tracker {
         mut differences: watch::Receiver<(u64, AttachmentChanges)>,
     ) {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
-        let (mut previous, mut reports) = (Vec::new(), 0);
+        let mut previous = Vec::new();
+        let mut reports = 0;
         loop {
             let (number, changes) = differences.borrow_and_update().clone();
             let mut retry = None;
             if changes.updated != previous {
-                (previous, reports) = (changes.updated.clone(), 0);
+                previous = changes.updated.clone();
+                reports = 0;
             }
             if changes.is_empty() {
                 self.reported.send_replace(number);

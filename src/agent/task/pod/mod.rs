@@ -32,9 +32,10 @@ pub(crate) enum Sandbox {
 impl Sandbox {
     pub(crate) fn of(spec: &ServiceSpec) -> Option<Self> {
         let holds_volumes = || spec.mounts().any(|mount| is_held(spec, mount));
-        match spec.needs_sandbox() {
-            true => Some(Self::Namespaces),
-            false => holds_volumes().then_some(Self::Volumes),
+        if spec.needs_sandbox() {
+            Some(Self::Namespaces)
+        } else {
+            holds_volumes().then_some(Self::Volumes)
         }
     }
 

@@ -58,7 +58,8 @@ pub(crate) struct Checks {
     /// Why it is not ready.
     pub(crate) reason: String,
     /// Why it must be stopped.
-    pub(crate) fate: Option<String>,
+    #[serde(rename = "fate")]
+    pub(crate) stop_reason: Option<String>,
 }
 
 /// How the current container ended.
@@ -170,10 +171,11 @@ impl MemberRecord {
 
     /// Returns whether the container can serve, or `None` if that is not known yet.
     pub(crate) fn is_ready(&self) -> Option<bool> {
-        let is_doomed = self.exit.is_some() || self.checks.fate.is_some();
-        match !self.runs() || is_doomed || self.awaits_health() {
-            true => Some(false),
-            false => self.checks.ready,
+        let is_doomed = self.exit.is_some() || self.checks.stop_reason.is_some();
+        if !self.runs() || is_doomed || self.awaits_health() {
+            Some(false)
+        } else {
+            self.checks.ready
         }
     }
 

@@ -46,7 +46,7 @@ impl Attempts {
         if run.role != ContainerRole::Sidecar && !self.is_allowed(spec, run) {
             return None;
         }
-        if spec.workload().is_some() {
+        if spec.semantics().uses_kubelet_backoff {
             return Some(self.kubelet_delay(run.length));
         }
         let backoff = spec.backoff();
@@ -144,7 +144,8 @@ mod tests {
 
     #[test]
     fn the_delay_doubles_until_a_long_run_resets_it() {
-        let (spec, mut attempts) = (spec(true, &json!({})), Attempts::default());
+        let spec = spec(true, &json!({}));
+        let mut attempts = Attempts::default();
         let delays = [0, 0, 0, 600, 0].map(|seconds| {
             let length = Nanos::from_secs(seconds);
             let failed = run(ContainerRole::Main, true);
@@ -156,7 +157,8 @@ mod tests {
 
     #[test]
     fn a_kubernetes_container_backs_off_as_under_the_kubelet() {
-        let (mut spec, mut attempts) = (spec(true, &json!({})), Attempts::default());
+        let mut spec = spec(true, &json!({}));
+        let mut attempts = Attempts::default();
         spec.swarmr.as_mut().unwrap().kubernetes = Some(Box::default());
         let delays = [0, 0, 0, 0, 0, 0, 0, 599, 600, 0].map(|seconds| {
             let length = Nanos::from_secs(seconds);
@@ -175,7 +177,8 @@ mod tests {
             (25, [true, true, false]),
         ] {
             let policy = json!({"MaxAttempts": 2, "Window": Nanos::from_secs(window)});
-            let (spec, mut attempts) = (spec(true, &policy), Attempts::default());
+            let spec = spec(true, &policy);
+            let mut attempts = Attempts::default();
             let restarted = [0, 1, 2].map(|restarts| {
                 let run = Run {
                     restarts,

@@ -24,8 +24,8 @@ pub(crate) struct TaskRecord {
     pub(crate) err: String,
     pub(crate) container: Option<ContainerStatus>,
     /// Why the container was stopped although it should have been running.
-    #[serde(default)]
-    pub(crate) fate: Option<String>,
+    #[serde(default, rename = "fate")]
+    pub(crate) stop_reason: Option<String>,
     /// Number of completed init containers. After an agent restart, the engine's container list
     /// overrides this value; a completed init container is kept for that purpose until the next
     /// container is created.
@@ -37,7 +37,7 @@ pub(crate) struct TaskRecord {
     pub(crate) signalled_at: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pod: Option<Box<PodRecord>>,
-    /// A pod with a `fate` ends as rejected instead of failed, because it could not be prepared.
+    /// A pod with a `stop_reason` ends as rejected instead of failed, because it could not be prepared.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_rejected: bool,
 }
@@ -50,7 +50,7 @@ impl TaskRecord {
             message: "assigned".to_owned(),
             err: String::new(),
             container: None,
-            fate: None,
+            stop_reason: None,
             stage: 0,
             signalled_at: None,
             pod: None,
@@ -63,7 +63,9 @@ impl TaskRecord {
     }
 
     pub(crate) fn is_evicted(&self) -> bool {
-        self.fate.as_ref().is_some_and(|it| it.starts_with(EVICTED))
+        self.stop_reason
+            .as_ref()
+            .is_some_and(|it| it.starts_with(EVICTED))
     }
 
     /// Returns whether a container was started for the task. If so, the task must not be started
@@ -252,7 +254,7 @@ fn run(input: &StepInput<'_>) -> Step {
         return Step::Delay;
     }
     if input.permit == Permit::Lost && is_running(input) {
-        return match record.fate {
+        return match record.stop_reason {
             None => Step::GiveUp(LEASE_EXPIRED),
             Some(_) => Step::Stop,
         };
@@ -304,7 +306,9 @@ fn run_init(input: &StepInput<'_>, init: Init<'_>) -> Step {
         ObservedState::Present(Phase::Running(_)) => Step::Wait(Some(format!(
             "waiting for init container {name} to complete ({place} of {total})"
         ))),
-        ObservedState::Present(Phase::Exited { code: 0, .. }) if input.record.fate.is_none() => {
+        ObservedState::Present(Phase::Exited { code: 0, .. })
+            if input.record.stop_reason.is_none() =>
+        {
             Step::Advance
         }
         ObservedState::Present(Phase::Exited {
@@ -316,7 +320,12 @@ fn run_init(input: &StepInput<'_>, init: Init<'_>) -> Step {
             message: message.into(),
             err: format!(
                 "init container {name}: {}",
-                exit_text(input.record.fate.as_deref(), *code, *out_of_memory, error)
+                exit_text(
+                    input.record.stop_reason.as_deref(),
+                    *code,
+                    *out_of_memory,
+                    error
+                )
             ),
         }),
     }
@@ -365,7 +374,7 @@ fn monitor(input: &StepInput<'_>, health: Health) -> Step {
     if record.state < TaskState::Starting {
         return report(TaskState::Starting, "starting");
     }
-    if record.fate.is_some() {
+    if record.stop_reason.is_some() {
         return Step::Stop;
     }
     match health {
@@ -388,25 +397,30 @@ fn monitor(input: &StepInput<'_>, health: Health) -> Step {
 }
 
 fn end(record: &TaskRecord, code: i64, out_of_memory: bool, error: &str) -> Step {
-    if record.fate.is_none() && code == 0 {
+    if record.stop_reason.is_none() && code == 0 {
         return report(TaskState::Complete, "finished");
     }
     failed(exit_text(
-        record.fate.as_deref(),
+        record.stop_reason.as_deref(),
         code,
         out_of_memory,
         error,
     ))
 }
 
-pub(crate) fn exit_text(fate: Option<&str>, code: i64, out_of_memory: bool, error: &str) -> String {
-    if fate == Some(INTERRUPTED) {
+pub(crate) fn exit_text(
+    stop_reason: Option<&str>,
+    code: i64,
+    out_of_memory: bool,
+    error: &str,
+) -> String {
+    if stop_reason == Some(INTERRUPTED) {
         return format!("task: {INTERRUPTED}");
     }
     let mut err = format!("task: non-zero exit ({code})");
     let memory = out_of_memory.then_some("killed because it used more memory than its limit");
     let error = Some(error).filter(|error| !error.is_empty());
-    for detail in [fate, memory, error].into_iter().flatten() {
+    for detail in [stop_reason, memory, error].into_iter().flatten() {
         err.push_str(": ");
         err.push_str(detail);
     }

@@ -58,7 +58,8 @@ fn next_permitted(permit: Permit, observed: ObservedState, record: &TaskRecord) 
 #[test]
 fn at_most_once_task_runs_only_with_leader_confirmation() {
     use ObservedState::Present;
-    let (ready, running) = (record(TaskState::Ready), record(TaskState::Running));
+    let ready = record(TaskState::Ready);
+    let running = record(TaskState::Running);
     for permit in [Permit::Awaited, Permit::Lost] {
         let next = next_permitted(permit, Present(CREATED), &ready);
         assert_eq!(next, Step::Wait(Some(AWAITING_LEASE.to_owned())));
@@ -67,7 +68,7 @@ fn at_most_once_task_runs_only_with_leader_confirmation() {
     assert_eq!(next(Permit::Awaited, &running), Step::Wait(None));
     assert_eq!(next(Permit::Lost, &running), Step::GiveUp(LEASE_EXPIRED));
     let doomed = TaskRecord {
-        fate: Some(LEASE_EXPIRED.to_owned()),
+        stop_reason: Some(LEASE_EXPIRED.to_owned()),
         ..running
     };
     // Once it is being stopped, a renewed lease does not save it.
@@ -210,7 +211,7 @@ fn a_task_with_a_health_check_runs_when_it_is_healthy_and_fails_when_it_is_not()
         );
     }
     let doomed = TaskRecord {
-        fate: Some("unhealthy container".to_owned()),
+        stop_reason: Some("unhealthy container".to_owned()),
         ..record(TaskState::Running)
     };
     let after = |phase| {

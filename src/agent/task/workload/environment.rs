@@ -38,12 +38,13 @@ impl Text {
     /// Returns why mounting this subpath of `volume` has failed. Viewers can read that, and `error`
     /// may quote any part of the path.
     pub(crate) fn mount_error(&self, volume: &str, error: String) -> String {
-        match self.is_secret {
-            true => format!(
+        if self.is_secret {
+            format!(
                 "cannot mount a subpath of volume {volume}; the reason is hidden, because the path \
                  includes a Secret"
-            ),
-            false => error,
+            )
+        } else {
+            error
         }
     }
 }
@@ -95,7 +96,8 @@ impl Environment {
     pub(crate) fn of_literals(variables: &[Variable]) -> Self {
         let literals = variables.iter().filter_map(|it| match &it.value {
             VariableValue::Literal(value) => {
-                let (value, is_secret) = (value.clone(), false);
+                let value = value.clone();
+                let is_secret = false;
                 Some((it.name.clone(), Text { value, is_secret }))
             }
             _ => None,
@@ -114,9 +116,10 @@ impl Environment {
 
     const fn count(&mut self, bytes: usize) -> Result<(), FileError> {
         self.bytes += bytes;
-        match self.bytes > EXPANDED_BYTES_MAX {
-            true => Err(FileError::TooLong),
-            false => Ok(()),
+        if self.bytes > EXPANDED_BYTES_MAX {
+            Err(FileError::TooLong)
+        } else {
+            Ok(())
         }
     }
 

@@ -16,7 +16,8 @@ conformance!(
 );
 
 async fn a_container_gets_the_addresses_that_it_asks_for(subject: &Subject) {
-    let (first, second) = (subject.network(), subject.network());
+    let first = subject.network();
+    let second = subject.network();
     let (_, mut want) = subject.want(subject.serve);
     let mut expected = std::collections::BTreeMap::new();
     let mut networks = Vec::new();

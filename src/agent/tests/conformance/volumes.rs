@@ -18,7 +18,8 @@ fn fresh_name() -> String {
 }
 
 async fn a_volume_is_created_once_and_removed(subject: &Subject) {
-    let (runtime, name) = (&subject.runtime, fresh_name());
+    let runtime = &subject.runtime;
+    let name = fresh_name();
     let mut desired = EngineVolume::local(&name);
     desired.labels.insert("mine".to_owned(), "yes".to_owned());
     let created = runtime.create_volume(&desired).await.unwrap();
@@ -39,7 +40,8 @@ async fn a_volume_is_created_once_and_removed(subject: &Subject) {
 }
 
 async fn a_mount_creates_its_volume_and_holds_it(subject: &Subject) {
-    let (runtime, name) = (&subject.runtime, fresh_name());
+    let runtime = &subject.runtime;
+    let name = fresh_name();
     let mut events = runtime.watch_volumes().await.unwrap();
     let (task, mut want) = subject.want(subject.serve);
     let mount = parse::mount(&format!("src={name},dst=/data,volume-label=a=b"));

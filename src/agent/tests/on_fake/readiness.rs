@@ -65,9 +65,10 @@ async fn task_reports_what_it_waits_for_and_runs_once_listening() {
 async fn ipv6_listening_is_reported() {
     for six in [true, false] {
         let (mut node, task) = publishing();
-        match six {
-            true => node.engine.listen([80]),
-            false => node.engine.listen_over_ipv4([80]),
+        if six {
+            node.engine.listen([80])
+        } else {
+            node.engine.listen_over_ipv4([80])
         }
         let agent = node.start();
         agent.assign(node.fixture.assignment());

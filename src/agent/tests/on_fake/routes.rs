@@ -79,7 +79,8 @@ fn start(node: &Node, vault: FakeVault) -> (Agent, Arc<FakeProxy>) {
     let mut config = node.fixture.config(node.dir.path());
     config.proxy = Some(proxy.clone());
     config.vault = Some(Arc::new(vault));
-    let (engine, driver) = (node.engine.clone(), node.driver.clone());
+    let engine = node.engine.clone();
+    let driver = node.driver.clone();
     let agent = Agent::start(config, Arc::new(engine), Arc::new(driver));
     (agent.unwrap(), proxy)
 }
@@ -117,7 +118,8 @@ fn routed(node: &mut Node) -> Assignment {
 }
 
 fn add_task(node: &mut Node) -> TaskId {
-    let (service, network) = (node.fixture.tasks[0].service, node.fixture.networks[0].id);
+    let service = node.fixture.tasks[0].service;
+    let network = node.fixture.networks[0].id;
     node.fixture.task(service, &[network])
 }
 

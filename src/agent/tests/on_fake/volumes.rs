@@ -25,7 +25,8 @@ async fn lists(agent: &Agent, expected: &[(&str, bool)]) {
 #[tokio::test]
 async fn named_volumes_are_reported_and_survive_an_engine_outage() {
     let node = Node::new();
-    let (mut nfs, mut labelled) = (EngineVolume::local("nfs"), EngineVolume::local("labelled"));
+    let mut nfs = EngineVolume::local("nfs");
+    let mut labelled = EngineVolume::local("labelled");
     nfs.options.insert("type".to_owned(), "nfs".to_owned());
     let anonymous = "com.docker.volume.anonymous".to_owned();
     labelled.labels.insert(anonymous, String::new());

@@ -72,7 +72,7 @@ pub(super) fn unconnected(
     };
     refuse_unsupported(template.runtime.as_deref())?;
     let mut limits = resources.limits.unwrap_or_default();
-    if config.spec.workload().is_some() {
+    if config.spec.semantics().clamps_limits {
         clamp_limits(&mut limits, machine);
     }
     spec.mounts.iter_mut().for_each(drop_misplaced_options);
@@ -219,9 +219,10 @@ fn expanded(spec: &ContainerSpec, fields: &TemplateFields) -> Result<ContainerSp
     let mut fill_in = |text: &mut String| {
         *text = expand(text, fields)?;
         bytes += text.len();
-        match bytes > EXPANDED_BYTES_MAX {
-            true => Err(TemplateError::TooLong),
-            false => Ok(()),
+        if bytes > EXPANDED_BYTES_MAX {
+            Err(TemplateError::TooLong)
+        } else {
+            Ok(())
         }
     };
     fill_in(&mut spec.hostname)?;

@@ -16,8 +16,7 @@ pub(crate) const SANDBOX: i64 = -998;
 
 /// Returns the `oom_score_adj` of a container that reserves `reserved_bytes` on a host with `host_bytes`.
 pub(super) fn score(spec: &ServiceSpec, reserved_bytes: i64, host_bytes: i64) -> i64 {
-    // Kubernetes' quality-of-service classes also consider the CPU.
-    let counts_cpu = spec.workload().is_some();
+    let counts_cpu = spec.semantics().counts_cpu_for_oom_score;
     let is_guaranteed = |container: ContainerRef<'_>| {
         let (limits, reservations) = amounts(container);
         // Limits are raised to the engine's minimums, and reservations are not.

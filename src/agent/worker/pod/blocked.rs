@@ -115,7 +115,8 @@ impl PodWorker {
             let images = self.base.shared.images.clone();
             let images = images.filter(|_| blocked.is_about_image());
             let image = self.members[position].spec.image.clone();
-            let (since, is_due) = (blocked.since, blocked.is_due.clone());
+            let since = blocked.since;
+            let is_due = blocked.is_due.clone();
             let changed = self.checked.clone();
             let timer = tokio::spawn(async move {
                 let backoff = async {

@@ -64,7 +64,7 @@ impl PodWorker {
     pub(super) fn target(&self, position: usize, container: &Instance) -> Target {
         let overlay = self.config.networks.first().map(|it| it.address);
         let mut options = self.members[position].options.clone();
-        if self.config.spec.workload().is_some() {
+        if self.config.spec.semantics().expands_variables {
             expand_probes(&mut options);
         }
         Target {
@@ -110,8 +110,8 @@ impl Monitor {
             changed,
         };
         let running = tokio::spawn(async move {
-            let fate = checker.run(runs_hooks).await.err();
-            checker.update(|checks| checks.fate = checks.fate.take().or(fate));
+            let stop_reason = checker.run(runs_hooks).await.err();
+            checker.update(|checks| checks.stop_reason = checks.stop_reason.take().or(stop_reason));
         });
         Self {
             checks,
@@ -266,19 +266,22 @@ impl<'a> Rounds<'a> {
     async fn next(&mut self, target: &Target, is_fatal: bool) -> Result<(), String> {
         loop {
             sleep_until(self.due).await;
-            let (began, period) = (Instant::now(), self.probe.period().to_std());
+            let began = Instant::now();
+            let period = self.probe.period().to_std();
             let result = target.limit.run(target.probe(self.probe)).await;
             self.hurry = self.hurry.take().filter(|_| result.is_err());
             self.due = began + self.hurry.as_mut().map_or(period, Backoff::pause);
             match result {
                 Ok(()) => {
-                    (self.successes, self.failures) = (self.successes.saturating_add(1), 0);
+                    self.successes = self.successes.saturating_add(1);
+                    self.failures = 0;
                     return Ok(());
                 }
                 Err(Failure::Engine(error)) => tracing::debug!(error, "cannot run a probe"),
                 Err(Failure::Container(_)) if is_fatal && target.is_paused().await => {}
                 Err(Failure::Container(why)) => {
-                    (self.successes, self.failures) = (0, self.failures.saturating_add(1));
+                    self.successes = 0;
+                    self.failures = self.failures.saturating_add(1);
                     return Err(why);
                 }
             }

@@ -44,7 +44,7 @@ pub(super) fn desired_member(
     let group = fs_group(&config.spec).map(|group| group.to_string());
     let group = group.filter(|group| !want.spec.groups.contains(group));
     want.spec.groups.extend(group);
-    let is_kubernetes = config.spec.workload().is_some();
+    let is_kubernetes = config.spec.is_workload();
     want.stdin_once = member.options.stdin_once;
     want.completes = is_kubernetes && completes(&config.spec, member.role);
     if member.role == ContainerRole::Init || is_kubernetes {
@@ -81,9 +81,10 @@ fn join(want: &mut DesiredContainer, sandbox: &str, uses_host_ipc: bool) {
     want.spec.hosts.clear();
     want.spec.dns_config = None;
     want.spec.sysctls.retain(|name, _| !is_shared(name));
-    want.host_config.ipc_mode = match uses_host_ipc {
-        true => "host".to_owned(),
-        false => format!("container:{sandbox}"),
+    want.host_config.ipc_mode = if uses_host_ipc {
+        "host".to_owned()
+    } else {
+        format!("container:{sandbox}")
     };
 }
 
@@ -191,7 +192,8 @@ fn held_volumes(
                 if let Some(options) = options.and_then(serde_json::Value::as_object_mut) {
                     options.remove("Subpath");
                 }
-                (mount.target, mount.read_only) = (held_path(&mount.source), true);
+                mount.target = held_path(&mount.source);
+                mount.read_only = true;
                 held.push(mount);
             }
         }

@@ -75,7 +75,8 @@ impl PodWorker {
             if member.spec.image == reference && member.options.pull_policy == policy {
                 record.image.clone_from(name);
                 live.blocked.take_if(|it| it.is_about_image());
-                (live.needs_image, live.has_pulled) = (false, true);
+                live.needs_image = false;
+                live.has_pulled = true;
             }
         }
     }
@@ -137,8 +138,10 @@ impl PodWorker {
 
     /// Returns a container's complete configuration, and prepares everything that it mounts.
     async fn prepare(&mut self, position: usize) -> Result<DesiredContainer, Obstacle> {
-        let (config, machine) = (self.config.clone(), self.machine());
-        let (member, record) = (&self.members[position], &self.pod.members[position]);
+        let config = self.config.clone();
+        let machine = self.machine();
+        let member = &self.members[position];
+        let record = &self.pod.members[position];
         let sandbox = self.pod.sandbox.as_ref();
         let sandbox = sandbox.filter(|_| self.pod.shares_namespaces);
         let sandbox = sandbox.map(|it| it.id.as_str());
@@ -154,7 +157,7 @@ impl PodWorker {
         };
         values.set_variables(&member.options.env_from, &mut want)?;
         let mut environment = None;
-        if config.spec.workload().is_some() {
+        if config.spec.semantics().expands_variables {
             let variables = Environment::of(&values, &member.options.variables)?;
             environment.insert(variables).apply(&mut want)?;
             self.set_user(position, &mut want).await?;

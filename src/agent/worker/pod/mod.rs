@@ -89,13 +89,14 @@ struct Live {
 
 impl PodWorker {
     pub(super) fn new(mut base: Worker, config: Arc<TaskConfig>) -> Self {
-        let (members, sandbox) = (members(&config), Sandbox::of(&config.spec));
+        let members = members(&config);
+        let sandbox = Sandbox::of(&config.spec);
         let saved = base.record.pod.clone();
         let saved = saved.filter(|pod| pod.members.len() == members.len());
         let pod = saved.map_or_else(|| first_record(&base, &members, sandbox), |pod| *pod);
         // A task that waits for its predecessor must show a missing image before that one stops.
         let checks_images = base.shared.images.is_some()
-            || config.spec.workload().is_some()
+            || config.spec.is_workload()
             || config.want == DesiredPhase::Ready;
         let live = pod.members.iter().map(|member| Live {
             needs_image: checks_images && member.restarts == 0,
@@ -105,7 +106,7 @@ impl PodWorker {
         let mut unadopted = std::mem::take(&mut base.leftovers);
         unadopted.extend(base.container.take());
         base.observed = ObservedState::Unknown;
-        if base.record.fate.is_some() {
+        if base.record.stop_reason.is_some() {
             base.shared.statuses.set_dead(base.task, true);
         }
         Self {
@@ -143,9 +144,10 @@ impl PodWorker {
                 .progress
                 .borrow_and_update()
                 .ready_for(&self.config);
-            let permit = match self.config.is_strict() {
-                true => *base.permit.borrow_and_update(),
-                false => Permit::Granted,
+            let permit = if self.config.is_strict() {
+                *base.permit.borrow_and_update()
+            } else {
+                Permit::Granted
             };
             let (next, is_ending) = self.decide(want, &networks, permit);
             if !is_current {
@@ -192,7 +194,7 @@ impl PodWorker {
             .get(&base.task)
             .cloned();
         if let Some(error) =
-            error.filter(|_| base.record.fate.is_none() && !base.record.has_ended())
+            error.filter(|_| base.record.stop_reason.is_none() && !base.record.has_ended())
         {
             base.give_up(&error);
         }
@@ -217,7 +219,7 @@ impl PodWorker {
             members: &members,
             listens: self.pod.listens,
             has_containers: has_previous || self.pod.instances().next().is_some(),
-            outlives_failures: self.config.spec.workload().is_some(),
+            outlives_failures: self.config.spec.semantics().outlives_container_failures,
         };
         let decision = (pod_step(&input), input.is_ending());
         let detail = self.detail(&input);
@@ -241,7 +243,7 @@ impl PodWorker {
             PodStep::Listen => self.listen().await,
             PodStep::Stop(position, kind) => self.stop(position, kind, want.is_none()).await,
             PodStep::StopSandbox => self.stop_sandbox().await,
-            PodStep::GiveUp(fate) => self.base.give_up(&fate),
+            PodStep::GiveUp(stop_reason) => self.base.give_up(&stop_reason),
             PodStep::Remove => self.remove().await,
             PodStep::Wait(reason) => {
                 self.base.backoff.reset();
@@ -257,20 +259,22 @@ impl PodWorker {
         let main = self.main();
         let current = self.pod.members[main].current.as_ref();
         let is_checked = self.members[main].options.readiness_probe.is_some()
-            || self.config.spec.workload().is_some()
+            || !self.config.spec.semantics().waits_for_ports
             || current.is_some_and(|it| it.phase == Phase::Running(Health::Healthy));
         // The ports are read even without a wait, to learn whether they accept IPv6.
-        let within = match is_checked || self.has_adopted {
-            true => Duration::ZERO,
-            false => self.base.shared.listen_within,
+        let within = if is_checked || self.has_adopted {
+            Duration::ZERO
+        } else {
+            self.base.shared.listen_within
         };
         let port_wait = PortWait {
             published: within,
-            waits_for_routes: !self.has_adopted && self.config.spec.workload().is_none(),
+            waits_for_routes: !self.has_adopted && self.config.spec.semantics().waits_for_ports,
         };
         self.base.listen(&self.config, port_wait).await;
         if self.base.readiness.is_done() {
-            (self.pod.listens, self.has_adopted) = (true, false);
+            self.pod.listens = true;
+            self.has_adopted = false;
         }
     }
 

@@ -33,9 +33,12 @@ impl PodWorker {
             }
             let path = PathBuf::from(&mount.source);
             let action = format!("create the host path {}", mount.source);
-            let create = move || match path.exists() {
-                true => Ok(()),
-                false => Ok(fs::create_dir_all(path)?),
+            let create = move || {
+                if path.exists() {
+                    Ok(())
+                } else {
+                    Ok(fs::create_dir_all(path)?)
+                }
             };
             self.blocking(&action, create).await?;
         }

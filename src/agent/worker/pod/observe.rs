@@ -140,7 +140,8 @@ impl PodWorker {
         mut known: Instance,
         view: Option<ContainerView>,
     ) -> Result<(), RuntimeError> {
-        let (had_exited, had_run) = (self.pod.members[position].exit.is_some(), known.runs());
+        let had_exited = self.pod.members[position].exit.is_some();
+        let had_run = known.runs();
         if view.is_none() && self.live[position].owes_hooks {
             // It was started and removed between two inspections.
             known.phase = Phase::Running(Health::Unchecked);
@@ -156,17 +157,17 @@ impl PodWorker {
                 phase: phase @ Phase::Exited { code, .. },
                 ..
             }) => {
-                let mut fate = self.pod.members[position].checks.fate.clone();
+                let mut stop_reason = self.pod.members[position].checks.stop_reason.clone();
                 let is_stopped = self.ending_since.is_some()
                     || matches!(
                         self.config.want,
                         DesiredPhase::Stopped | DesiredPhase::Removed
                     );
-                if *code == 0 && fate.is_none() && !is_stopped {
+                if *code == 0 && stop_reason.is_none() && !is_stopped {
                     let interrupted = self.base.was_interrupted(&self.config, id).await?;
-                    fate = interrupted.then(|| INTERRUPTED.to_owned());
+                    stop_reason = interrupted.then(|| INTERRUPTED.to_owned());
                 }
-                let error = exit_error(fate.as_deref(), phase);
+                let error = exit_error(stop_reason.as_deref(), phase);
                 self.exited(position, *code, error, ExitKind::of(phase));
             }
             _ => {}
@@ -176,11 +177,12 @@ impl PodWorker {
     }
 
     fn see_running(&mut self, position: usize, current: &Instance, had_run: bool) {
-        let (member, live) = (&mut self.pod.members[position], &mut self.live[position]);
+        let member = &mut self.pod.members[position];
+        let live = &mut self.live[position];
         if current.phase == Phase::Running(Health::Unhealthy) {
             member
                 .checks
-                .fate
+                .stop_reason
                 .get_or_insert_with(|| UNHEALTHY.to_owned());
         }
         if live.running_since.is_some() {
@@ -192,7 +194,8 @@ impl PodWorker {
         let runs_hooks = std::mem::take(&mut live.owes_hooks);
         if runs_hooks {
             member.checks.ready = Some(false);
-            (self.pod.listens, self.has_adopted) = (false, false);
+            self.pod.listens = false;
+            self.has_adopted = false;
             self.base.readiness = ReadinessCheck::new();
         } else if !had_run {
             self.has_adopted = true;
@@ -211,7 +214,8 @@ impl PodWorker {
         error: Option<String>,
         kind: ExitKind,
     ) {
-        let (member, live) = (&mut self.pod.members[position], &mut self.live[position]);
+        let member = &mut self.pod.members[position];
+        let live = &mut self.live[position];
         let at = self.base.shared.clock.now();
         let length = live.running_since.map(|it| it.elapsed().as_nanos());
         let run = Run {
@@ -255,7 +259,7 @@ impl PodWorker {
     pub(super) fn collect_checks(&mut self) {
         for (member, live) in self.pod.members.iter_mut().zip(&self.live) {
             if let Some(monitor) = &live.monitor
-                && member.checks.fate.is_none()
+                && member.checks.stop_reason.is_none()
             {
                 member.checks = monitor.checks();
             }
@@ -268,13 +272,15 @@ fn number(view: &ContainerView, label: &str) -> Option<u32> {
 }
 
 /// Returns the error of a container that has exited, or `None` if it has completed.
-fn exit_error(fate: Option<&str>, phase: &Phase) -> Option<String> {
+fn exit_error(stop_reason: Option<&str>, phase: &Phase) -> Option<String> {
     match phase {
         Phase::Exited {
             code,
             out_of_memory,
             error,
-        } if *code != 0 || fate.is_some() => Some(exit_text(fate, *code, *out_of_memory, error)),
+        } if *code != 0 || stop_reason.is_some() => {
+            Some(exit_text(stop_reason, *code, *out_of_memory, error))
+        }
         _ => None,
     }
 }

@@ -71,7 +71,8 @@ impl PodWorker {
         if !self.pod.shares_namespaces || self.config.files.is_empty() {
             return Ok(());
         }
-        let (memory, task) = (self.base.shared.memory.clone(), self.base.task);
+        let memory = self.base.shared.memory.clone();
+        let task = self.base.task;
         if self.config.files.iter().any(|file| file.data.is_none()) {
             for file in &mut Arc::make_mut(&mut self.config).files {
                 file.data = file.data.take().or_else(|| memory.payload(task, file.id));
@@ -88,17 +89,16 @@ impl PodWorker {
         volume: &TaskVolume,
     ) -> Result<Option<PathBuf>, Obstacle> {
         let confinement = self.shared_confinement().await?;
-        let (config, machine) = (&self.config, self.machine());
+        let config = &self.config;
+        let machine = self.machine();
         let values = Values {
             config,
             fields: &fields(config, &machine),
             machine: &machine,
         };
         let main = desired_container(config, &machine, u32::MAX)?;
-        let (memory, name) = (
-            &self.base.shared.memory,
-            format!("directory-{}", volume.name),
-        );
+        let memory = &self.base.shared.memory;
+        let name = format!("directory-{}", volume.name);
         let files = match values.directory(volume, &main.spec) {
             Ok(files) => files,
             // A container that restarts gets the version that the others still see.

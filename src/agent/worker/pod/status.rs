@@ -67,9 +67,10 @@ impl PodWorker {
             },
         };
         let is_init = |it: &Member| matches!(it.role, ContainerRole::Init | ContainerRole::Sidecar);
-        let waiting = match self.members.iter().any(is_init) {
-            true => "PodInitializing",
-            false => "ContainerCreating",
+        let waiting = if self.members.iter().any(is_init) {
+            "PodInitializing"
+        } else {
+            "ContainerCreating"
         };
         let containers = all().zip(&self.live).map(|((state, record), live)| {
             let mut report = report(state, record, is_ending);
@@ -132,7 +133,7 @@ impl PodWorker {
 }
 
 fn status(record: &MemberRecord, live: &Live) -> Status {
-    let is_doomed = record.exit.is_some() || record.checks.fate.is_some();
+    let is_doomed = record.exit.is_some() || record.checks.stop_reason.is_some();
     match &record.exit {
         // It counts as running until the call returns, so that its result is never taken for that
         // of a later container.
@@ -145,10 +146,13 @@ fn status(record: &MemberRecord, live: &Live) -> Status {
         Some(exit) if exit.error.is_some() => Status::Failed,
         Some(_) => Status::Succeeded,
         None if record.is_ready() == Some(true) => Status::Ready,
-        None if record.runs() => match record.checks.has_started && !record.awaits_health() {
-            true => Status::Unready,
-            false => Status::Starting,
-        },
+        None if record.runs() => {
+            if record.checks.has_started && !record.awaits_health() {
+                Status::Unready
+            } else {
+                Status::Starting
+            }
+        }
         None if live.blocked.as_ref().is_some_and(|it| !it.is_due()) => Status::Blocked,
         None if record.current.is_some() => Status::Created,
         None if live.needs_image => Status::NeedsImage,
@@ -176,7 +180,7 @@ fn reason<'a>(
     Cow::Borrowed(match status {
         Status::NeedsImage => "waiting for its image",
         Status::Absent | Status::Created => "waiting to be started",
-        Status::Doomed | Status::Stopping => checks.fate.as_deref().unwrap_or("stopping"),
+        Status::Doomed | Status::Stopping => checks.stop_reason.as_deref().unwrap_or("stopping"),
         _ if role == ContainerRole::Init => "waiting for it to complete",
         Status::Ready => "",
         _ if !checks.reason.is_empty() => &checks.reason,

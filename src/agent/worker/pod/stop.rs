@@ -37,13 +37,17 @@ impl PodWorker {
         let since = since.unwrap_or_else(Instant::now);
         let left = move || grace.saturating_sub(since.elapsed());
         let live = &mut self.live[position];
-        let hooks = match kind == StopKind::AtOnce || live.has_run_pre_stop {
-            true => Vec::new(),
-            false => self.members[position].options.pre_stop.clone(),
+        let hooks = if kind == StopKind::AtOnce || live.has_run_pre_stop {
+            Vec::new()
+        } else {
+            self.members[position].options.pre_stop.clone()
         };
-        (live.is_stopping, live.has_run_pre_stop, live.monitor) = (true, true, None);
+        live.is_stopping = true;
+        live.has_run_pre_stop = true;
+        live.monitor = None;
         let target = self.target(position, &container);
-        let (runtime, task) = (self.base.shared.runtime.clone(), self.base.task);
+        let runtime = self.base.shared.runtime.clone();
+        let task = self.base.task;
         self.stops.spawn(async move {
             let ran = timeout(left(), target.run_hooks(&hooks, left())).await;
             let late = |_| Err("it did not end within the stop grace period".to_owned());

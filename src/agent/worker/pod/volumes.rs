@@ -80,20 +80,23 @@ impl PodWorker {
                 .find(|it| it.name == mount.name)
                 .ok_or_else(unknown)?;
             let is_scratch = volume.is_scratch();
-            let mut source = match is_scratch {
-                true => self.scratch(volume).await?,
-                false => self.publish_directory(volume).await?,
+            let mut source = if is_scratch {
+                self.scratch(volume).await?
+            } else {
+                self.publish_directory(volume).await?
             };
-            let path = match mount.expand_sub_path {
-                true => expand(&mount.sub_path)?,
-                false => Text::plain(&mount.sub_path),
+            let path = if mount.expand_sub_path {
+                expand(&mount.sub_path)?
+            } else {
+                Text::plain(&mount.sub_path)
             };
             if let Some(mountpoint) = source.take_if(|_| !path.value.is_empty()) {
                 let whole = HeldVolume {
                     mountpoint,
                     in_sandbox: None,
                 };
-                let (key, part) = ((position, mounts.len()), (&*mount.name, &path));
+                let key = (position, mounts.len());
+                let part = (&*mount.name, &path);
                 // The kubelet mounts an empty directory in place of a key that does not exist.
                 let creates = is_scratch || is_kubernetes;
                 source = self.bind(key, whole, part, creates).await?;
@@ -185,7 +188,8 @@ impl PodWorker {
         let Some(storage) = self.base.shared.storage.clone() else {
             return Ok(None);
         };
-        let (task, path) = (self.base.task, sub_path.value.clone());
+        let task = self.base.task;
+        let path = sub_path.value.clone();
         let action = format!("mount subpath {path} of volume {name}");
         let bound = self.blocking(&action, move || {
             let source = swarmr_volume::open_sub_path(volume.root()?, &path, creates)?;

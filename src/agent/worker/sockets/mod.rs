@@ -211,9 +211,10 @@ impl TaskSockets {
         // directory must be searchable by all. But if a parent directory restricts access to the
         // engine's socket, copying the socket's mode would not protect the task sockets, so this
         // directory is closed too.
-        let mode = match is_reachable_by_all(&self.engine) {
-            true => 0o711,
-            false => 0o700,
+        let mode = if is_reachable_by_all(&self.engine) {
+            0o711
+        } else {
+            0o700
         };
         fs::set_permissions(&self.directory, Permissions::from_mode(mode))?;
         let staging = self.directory.join(STAGING);

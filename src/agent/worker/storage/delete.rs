@@ -81,7 +81,8 @@ mod tests {
             level = openat(&level, "d", directory_flags(), Mode::empty()).unwrap();
         }
         drop(level);
-        let (thread, tree) = (std::thread::Builder::new(), root.clone());
+        let thread = std::thread::Builder::new();
+        let tree = root.clone();
         let deleting = thread
             .stack_size(256 << 10)
             .spawn(move || delete_tree(&tree));
@@ -92,7 +93,8 @@ mod tests {
     #[test]
     fn the_targets_of_links_and_mounts_keep_their_files() {
         let folder = tempfile::tempdir().unwrap();
-        let (root, outside) = (folder.path().join("tree"), folder.path().join("outside"));
+        let root = folder.path().join("tree");
+        let outside = folder.path().join("outside");
         let mounted = root.join("a/mounted");
         fs::create_dir_all(&mounted).unwrap();
         fs::create_dir(&outside).unwrap();

@@ -88,9 +88,10 @@ fn holds(directory: &Path, files: &[ContainerFile]) -> bool {
 fn count_files(directory: &Path) -> io::Result<usize> {
     let counts = fs::read_dir(directory)?.map(|entry| {
         let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true => count_files(&entry.path()),
-            false => Ok(1),
+        if entry.file_type()?.is_dir() {
+            count_files(&entry.path())
+        } else {
+            Ok(1)
         }
     });
     counts.sum()

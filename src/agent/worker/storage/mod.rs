@@ -57,9 +57,10 @@ impl TaskStorage {
 
     /// Returns the directory of a scratch volume, and creates it if it does not exist.
     pub(crate) fn scratch(&self, task: TaskId, volume: Scratch<'_>) -> io::Result<PathBuf> {
-        let parent = match volume.memory {
-            true => self.mount_points(task)?,
-            false => self.scratch.join(task.to_string()),
+        let parent = if volume.memory {
+            self.mount_points(task)?
+        } else {
+            self.scratch.join(task.to_string())
         };
         let outer = parent.join(format!("volume-{}", volume.name));
         create_directory(&outer)?;
@@ -104,9 +105,10 @@ impl TaskStorage {
     pub(crate) fn bind(&self, task: TaskId, key: &str, source: &File) -> io::Result<PathBuf> {
         let target = self.mount_points(task)?.join(format!("subpath-{key}"));
         detach(&target)?;
-        match source.metadata()?.is_dir() {
-            true => fs::create_dir(&target)?,
-            false => drop(File::create_new(&target)?),
+        if source.metadata()?.is_dir() {
+            fs::create_dir(&target)?
+        } else {
+            drop(File::create_new(&target)?)
         }
         // Mount the descriptor instead of the path, which a container could replace with a link.
         let source = format!("/proc/self/fd/{}", source.as_raw_fd());
@@ -229,7 +231,8 @@ mod tests {
     #[test]
     fn a_bound_descriptor_survives_a_swap_of_its_path_and_release_keeps_its_data() {
         let folder = tempfile::tempdir().unwrap();
-        let (part, moved) = (folder.path().join("part"), folder.path().join("moved"));
+        let part = folder.path().join("part");
+        let moved = folder.path().join("moved");
         fs::create_dir(&part).unwrap();
         fs::write(part.join("file"), "data").unwrap();
         let source = swarmr_volume::open_sub_path(folder.path(), "part", false).unwrap();

@@ -153,9 +153,10 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         namespaces,
         ..
     } = &created.client;
-    let role = match namespaces.is_cluster_wide() {
-        true => format!("the {role} role"),
-        false => format!("access to {}", role_text(*role, namespaces)),
+    let role = if namespaces.is_cluster_wide() {
+        format!("the {role} role")
+    } else {
+        format!("access to {}", role_text(*role, namespaces))
     };
     let lifetime = age::in_words(request.lifetime).to_lowercase();
     if let Some(address) = &address {
@@ -217,9 +218,10 @@ pub(crate) fn lifetime(text: &str) -> Result<Nanos, String> {
         Some(days) => Nanos::from_secs(days.saturating_mul(24 * 3600)),
         None => parse::duration(text).map_err(|error| error.to_string())?,
     };
-    match length > Nanos::ZERO {
-        true => Ok(length),
-        false => Err("expected a positive duration, such as 90d".to_owned()),
+    if length > Nanos::ZERO {
+        Ok(length)
+    } else {
+        Err("expected a positive duration, such as 90d".to_owned())
     }
 }
 

@@ -118,9 +118,10 @@ pub(crate) async fn run(context: &Context, global: &Global, args: InitArgs) -> R
         .with_deadline(LIFECYCLE_DEADLINE)
         .post(&target(&["swarm", "init"], &[]), &request)
         .await?;
-    match args.quiet {
-        true => context.print(&format!("{node}\n"))?,
-        false => print_welcome(context, &node).await?,
+    if args.quiet {
+        context.print(&format!("{node}\n"))?
+    } else {
+        print_welcome(context, &node).await?
     }
     docker_context::create(context, context.client.socket(), args.quiet);
     Ok(())

@@ -66,9 +66,10 @@ pub(crate) async fn run(context: &Context, global: &Global, args: JoinArgs) -> R
     } else {
         "worker"
     };
-    context.print(&match args.quiet {
-        true => format!("{}\n", info.node_id),
-        false => format!("This node joined a swarm as a {role}.\n"),
+    context.print(&if args.quiet {
+        format!("{}\n", info.node_id)
+    } else {
+        format!("This node joined a swarm as a {role}.\n")
     })?;
     docker_context::create(context, context.client.socket(), args.quiet);
     Ok(())
@@ -96,12 +97,12 @@ fn with_port(remote: &str) -> String {
         Some(bracketed) => bracketed.contains("]:"),
         None => remote.matches(':').count() == 1,
     };
-    match has_port {
-        true => remote.to_owned(),
-        false if remote.matches(':').count() > 1 && !remote.starts_with('[') => {
-            format!("[{remote}]:2377")
-        }
-        false => format!("{remote}:2377"),
+    if has_port {
+        remote.to_owned()
+    } else if remote.matches(':').count() > 1 && !remote.starts_with('[') {
+        format!("[{remote}]:2377")
+    } else {
+        format!("{remote}:2377")
     }
 }
 

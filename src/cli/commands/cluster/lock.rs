@@ -89,9 +89,10 @@ pub(crate) async fn key(context: &Context, args: UnlockKeyArgs) -> Result<(), Fa
 /// Returns the current unlock key. Fails if autolock is off.
 pub(super) async fn current(context: &Context) -> Result<String, Failure> {
     let key: UnlockKey = context.get(&["swarm", "unlockkey"], &[]).await?;
-    match key.unlock_key.is_empty() {
-        true => Err(not_locked("no unlock key is set")),
-        false => Ok(key.unlock_key),
+    if key.unlock_key.is_empty() {
+        Err(not_locked("no unlock key is set"))
+    } else {
+        Ok(key.unlock_key)
     }
 }
 

@@ -63,9 +63,10 @@ async fn move_one(
     if step.stops_first.is_none() {
         stop(old, &step.service, time_limit).await?;
     }
-    match step.ports.is_empty() {
-        true => Ok(()),
-        false => take_ports(job.context, &step.ports).await,
+    if step.ports.is_empty() {
+        Ok(())
+    } else {
+        take_ports(job.context, &step.ports).await
     }
 }
 

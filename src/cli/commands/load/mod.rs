@@ -111,14 +111,16 @@ fn warn_missing(context: &Context, report: &LoadReport) {
 fn missing(report: &LoadReport) -> impl Iterator<Item = String> {
     let errors = report.errors.iter();
     errors.map(|it| {
-        let (hostname, error) = (&it.hostname, &it.error);
+        let hostname = &it.hostname;
+        let error = &it.error;
         format!("warning: cannot get the resource usage of node {hostname} and its tasks: {error}")
     })
 }
 
 /// Refreshes the table forever. A failed request is displayed and does not end the loop.
 async fn watch(context: &Context, args: &TopArgs, mut report: LoadReport) -> Result<(), Failure> {
-    let (mut history, mut trouble) = (History::default(), None);
+    let mut history = History::default();
+    let mut trouble = None;
     loop {
         let text = render(args, &report, trouble.take(), &mut history);
         context.print(&frame(&text, terminal::size()))?;
@@ -141,9 +143,10 @@ fn render(
     if trouble.is_none() {
         history.note(&rows);
     }
-    let bars: Vec<String> = match terminal::shows_bars() {
-        true => rows.iter().map(|row| history.bars(row.name)).collect(),
-        false => Vec::new(),
+    let bars: Vec<String> = if terminal::shows_bars() {
+        rows.iter().map(|row| history.bars(row.name)).collect()
+    } else {
+        Vec::new()
     };
     SafeText::lines_of(trouble)
         .then(&SafeText::lines_of(missing(report)))

@@ -11,8 +11,8 @@ pub(super) fn bars(values: &[Option<f64>], full: f64) -> String {
     let together = values.len().div_ceil(WIDTH).max(1);
     let bar = |values: &[Option<f64>]| match mean(values) {
         None => ' ',
-        Some(figure) => {
-            let share = (figure / full).clamp(0.0, 1.0);
+        Some(value) => {
+            let share = (value / full).clamp(0.0, 1.0);
             let highest = BARS.len() - 1;
             // `share` is NaN if both values are 0, which casts to the lowest bar.
             BARS[((share * highest as f64).round() as usize).min(highest)]

@@ -101,9 +101,10 @@ fn screen(report: &LoadReport, with_bars: bool) -> SafeText {
         let values: Vec<Option<f64>> = steps.map(line.read).collect();
         let shown = [now.and_then(line.read), mean(&values), most(&values)];
         let [current, average, peak] = shown.map(line.write);
-        let bars = match with_bars {
-            true => bars(&values, line.least),
-            false => String::new(),
+        let bars = if with_bars {
+            bars(&values, line.least)
+        } else {
+            String::new()
         };
         safe_format!(
             "{}\t{}\t{}\t{}\t{}",
@@ -130,7 +131,8 @@ fn containers(report: &LoadReport) -> SafeText {
     let mut lines = vec![safe_format!("TASK\tCONTAINER\tCORES\tMEMORY")];
     for task in tasks {
         lines.extend(task.usage.containers.iter().map(|it| {
-            let (cores, memory) = (number(it.cores), bytes(it.memory_bytes));
+            let cores = number(it.cores);
+            let memory = bytes(it.memory_bytes);
             safe_format!("{}\t{}\t{}\t{}", task.name, it.name, cores, memory)
         }));
     }

@@ -47,9 +47,9 @@ pub(super) fn rows(report: &LoadReport, kind: Kind, by: SortMetric) -> Vec<Row<'
         Kind::Services => report.services.iter().map(of_service).collect(),
         Kind::Tasks => report.tasks.iter().map(of_task).collect(),
     };
-    let figure = |row: &Row<'_>| by.of(row.usage).unwrap_or(-1.0);
+    let value = |row: &Row<'_>| by.of(row.usage).unwrap_or(-1.0);
     rows.sort_by(|left, right| {
-        let order = figure(right).total_cmp(&figure(left));
+        let order = value(right).total_cmp(&value(left));
         order.then_with(|| natural::compare(left.name, right.name))
     });
     rows
@@ -115,7 +115,8 @@ fn of_node(node: &NodeUsage) -> Row<'_> {
     Row {
         name: &node.hostname,
         about: disk.map_or_else(unknown, |disk| {
-            let (used, there) = (bytes(Some(disk.used_bytes)), bytes(Some(disk.total_bytes)));
+            let used = bytes(Some(disk.used_bytes));
+            let there = bytes(Some(disk.total_bytes));
             format!("{used} / {there}")
         }),
         usage: &load.usage,
@@ -156,12 +157,13 @@ fn of_task(task: &TaskUsage) -> Row<'_> {
 
 impl SortMetric {
     fn of(self, usage: &Usage) -> Option<f64> {
-        let whole = |figure: Option<u64>| figure.map(|figure| figure as f64);
+        let whole = |value: Option<u64>| value.map(|value| value as f64);
         match self {
             Self::Cpu => usage.cores,
             Self::Memory => whole(usage.memory_bytes),
             Self::Network => {
-                let (received, sent) = (usage.received_bytes_per_s, usage.sent_bytes_per_s);
+                let received = usage.received_bytes_per_s;
+                let sent = usage.sent_bytes_per_s;
                 whole(received).map(|received| received + whole(sent).unwrap_or(0.0))
             }
             Self::Connections => whole(usage.connections),

@@ -89,7 +89,7 @@ async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Fa
     // List the bound tasks first, because a forced drain stops them at once.
     let volumes = volume::bound_to(context, &name).await?;
     change::set_availability(context, node, Availability::Drain, args.limit()).await?;
-    let fate = match args.limit() {
+    let action = match args.limit() {
         None if args.wait => return Ok(()),
         None => "keeps running".to_owned(),
         Some(Nanos::ZERO) => "is stopped, and waits for this node".to_owned(),
@@ -98,7 +98,7 @@ async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Fa
     for (volume, tasks) in volumes {
         for task in tasks {
             context.say(&format!(
-                "warning: task {task} {fate}: it is bound to volume {volume} on node {node}. \
+                "warning: task {task} {action}: it is bound to volume {volume} on node {node}. \
                  \"swarmr volume move {volume} NODE\" moves both"
             ));
         }

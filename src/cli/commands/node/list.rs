@@ -65,12 +65,13 @@ fn remarks(nodes: &[Node]) -> Vec<String> {
 }
 
 fn columns(nodes: &[Node]) -> Columns {
-    match nodes
+    if nodes
         .windows(2)
         .all(|pair| version(&pair[0]) == version(&pair[1]))
     {
-        true => COLUMNS,
-        false => WHILE_VERSIONS_DIFFER,
+        COLUMNS
+    } else {
+        WHILE_VERSIONS_DIFFER
     }
 }
 
@@ -239,9 +240,13 @@ mod tests {
         for node in &mut nodes {
             node.status.message = "two hosts share this node's identity".to_owned();
         }
-        let said = remarks(&nodes);
-        assert_eq!(said[0], "h1: two hosts share this node's identity");
-        assert_eq!(said.len(), 2, "of one that is down it is why: {said:?}");
+        let message = remarks(&nodes);
+        assert_eq!(message[0], "h1: two hosts share this node's identity");
+        assert_eq!(
+            message.len(),
+            2,
+            "of one that is down it is why: {message:?}"
+        );
     }
 
     #[test]

@@ -89,9 +89,10 @@ fn certificates(pem: &str) -> SafeText {
             .chars()
             .all(|it| it.is_ascii_alphanumeric() || "+/=".contains(it))
     };
-    match pem.lines().all(is_pem) {
-        true => SafeText::join(pem.split('\n'), "\n"),
-        false => pem.to_safe_text(),
+    if pem.lines().all(is_pem) {
+        SafeText::join(pem.split('\n'), "\n")
+    } else {
+        pem.to_safe_text()
     }
 }
 

@@ -62,7 +62,8 @@ pub(crate) async fn run(context: &Context, command: RouteCommand) -> Result<(), 
 }
 
 async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
-    let (mut query, filters) = (Vec::new(), context.scoped_filters(&args.filters).await?);
+    let mut query = Vec::new();
+    let filters = context.scoped_filters(&args.filters).await?;
     for (key, value) in &filters {
         let is_repeated = query.iter().any(|(seen, _)| *seen == key.as_str());
         if !matches!(key.as_str(), "service" | "host") || is_repeated {
@@ -96,7 +97,8 @@ async fn inspect(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
             .all(|it| context.scope.has(it, "ServiceName")),
         _ => true,
     });
-    let (mut found, mut failures) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut failures = Vec::new();
     for name in &args.routes {
         let wanted = parse_address(name)?;
         let (host, path) = wanted.split_at(wanted.find('/').unwrap_or(wanted.len()));

@@ -41,9 +41,10 @@ fn row(route: &RouteInfo, now: Timestamp) -> Data {
     let backends = route.targets.iter().map(|it| it.backends.len() as u64);
     let tls = route.certificate.as_ref();
     let expires = tls.and_then(|it| it.not_after).map(|at| relative(at, now));
-    let status = match route.problems.is_empty() {
-        true => "ok".to_owned(),
-        false => route.problems.join(" "),
+    let status = if route.problems.is_empty() {
+        "ok".to_owned()
+    } else {
+        route.problems.join(" ")
     };
     format::row([
         ("Name", name(route).into()),
@@ -66,7 +67,8 @@ fn name(route: &RouteInfo) -> String {
 }
 
 fn service(target: &RouteTarget) -> String {
-    let (name, port) = (&target.service_name, target.route.port);
+    let name = &target.service_name;
+    let port = target.route.port;
     match target.route.weight {
         Some(weight) => format!("{name}:{port} (weight {weight})"),
         None => format!("{name}:{port}"),
@@ -79,16 +81,17 @@ pub(crate) fn certificate(certificate: &CertificateInfo) -> String {
 }
 
 fn relative(at: Timestamp, now: Timestamp) -> String {
-    match at > now {
-        true => format!("in {}", age::in_words(at - now).to_lowercase()),
-        false => age::ago(at, now),
+    if at > now {
+        format!("in {}", age::in_words(at - now).to_lowercase())
+    } else {
+        age::ago(at, now)
     }
 }
 
 /// Formats the request rate, the error rate, and the median and 99th percentile of the latency.
 pub(crate) fn figures(traffic: Option<&Traffic>) -> [String; 4] {
-    let with_unit = |figure: Option<f64>, unit| {
-        figure.map_or_else(unknown, |it| format!("{}{unit}", number(Some(it))))
+    let with_unit = |value: Option<f64>, unit| {
+        value.map_or_else(unknown, |it| format!("{}{unit}", number(Some(it))))
     };
     let errors = traffic.and_then(Traffic::error_rate);
     [
@@ -127,7 +130,8 @@ fn write_certificate(text: &mut SafeText, info: &CertificateInfo, now: Timestamp
         ("Next attempt", info.retry_at),
     ] {
         if let Some(at) = at {
-            let (time, distance) = (at.whole_seconds(), relative(at, now));
+            let time = at.whole_seconds();
+            let distance = relative(at, now);
             safe_writeln!(text, " {}:\t{} ({})", label, time, distance);
         }
     }

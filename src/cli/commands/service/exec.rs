@@ -217,7 +217,8 @@ async fn follow_size(context: &Context, tty: bool, exec: &str) {
             let Some((lines, columns)) = terminal::size() else {
                 break;
             };
-            let (lines, columns) = (lines.to_string(), columns.to_string());
+            let lines = lines.to_string();
+            let columns = columns.to_string();
             let query = [("h", lines.as_str()), ("w", columns.as_str())];
             let path = target(&["exec", exec, "resize"], &query);
             if context.client.post_empty(&path).await.is_ok() {

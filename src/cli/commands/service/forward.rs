@@ -95,7 +95,8 @@ pub(super) async fn run(context: &Context, args: ForwardArgs) -> Result<(), Fail
     });
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let listening = listeners.into_iter().map(|(listener, port)| {
-        let (forwarder, permits) = (forwarder.clone(), permits.clone());
+        let forwarder = forwarder.clone();
+        let permits = permits.clone();
         async move { listen(&listener, port, &forwarder, &permits).await }
     });
     try_join_all(listening).await.map(drop)

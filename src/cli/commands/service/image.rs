@@ -22,9 +22,10 @@ pub(super) async fn pin_other(
     image: &mut String,
     logs_in: bool,
 ) -> Result<(), Failure> {
-    let login = match logs_in {
-        true => login::known_for_image(image).await?,
-        false => None,
+    let login = if logs_in {
+        login::known_for_image(image).await?
+    } else {
+        None
     };
     let context = &login.map_or_else(|| context.clone(), |it| context.with_login(&it));
     let mut spec = ServiceSpec::default();

@@ -285,7 +285,7 @@ mod tests {
         assert_eq!(slot(NODE), Ok("everywhere".to_owned()));
         assert!(slot("2").unwrap_err().contains("web.2 is preparing"));
         assert!(slot("7").unwrap_err().contains("no task in slot 7"));
-        let former = Selector::Task("1".repeat(25).parse().unwrap());
-        assert_eq!(container(&former, &tasks), Ok("former".to_owned()));
+        let previous = Selector::Task("1".repeat(25).parse().unwrap());
+        assert_eq!(container(&previous, &tasks), Ok("former".to_owned()));
     }
 }

@@ -411,9 +411,10 @@ type Details = Vec<(String, String)>;
 
 /// Splits a line of the form `[timestamp ]details message`.
 fn split(line: &str, timestamps: bool) -> (&str, Details, &str) {
-    let (timestamp, rest) = match timestamps {
-        true => line.split_once(' ').unwrap_or(("", line)),
-        false => ("", line),
+    let (timestamp, rest) = if timestamps {
+        line.split_once(' ').unwrap_or(("", line))
+    } else {
+        ("", line)
     };
     let (details, message) = rest.split_once(' ').unwrap_or((rest, ""));
     let details = details

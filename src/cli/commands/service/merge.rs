@@ -222,7 +222,8 @@ mod tests {
             [&["A"], &[], &["A"], &[], &["A"], &[]],
         ];
         for [added, dropped, add, drop, want_added, want_dropped] in table {
-            let (mut got_added, mut got_dropped) = (texts(added), texts(dropped));
+            let mut got_added = texts(added);
+            let mut got_dropped = texts(dropped);
             capabilities(&mut got_added, &mut got_dropped, &texts(add), &texts(drop));
             assert_eq!(got_added, texts(want_added), "{add:?} {drop:?}");
             assert_eq!(got_dropped, texts(want_dropped), "{add:?} {drop:?}");

@@ -256,7 +256,8 @@ async fn inspect_revision(
     args: &InspectArgs,
     revision: u64,
 ) -> Result<(), Failure> {
-    let (mut found, mut failures) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut failures = Vec::new();
     let number = revision.to_string();
     let pretty = args.pretty || args.format.as_deref() == Some("pretty");
     for name in &args.services {
@@ -307,7 +308,8 @@ async fn rebalance(context: &Context, args: RebalanceArgs) -> Result<(), Failure
 }
 
 async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
-    let (mut removed, mut failures) = (Vec::new(), Vec::new());
+    let mut removed = Vec::new();
+    let mut failures = Vec::new();
     for service in &args.services {
         match context
             .client

@@ -37,9 +37,10 @@ fn cannot_remove(spec: &ServiceSpec, address: &str) -> Failure {
             .next("Remove the label with --label-rm.");
     }
     let message = format!("service {} has no route {address}", spec.name);
-    Failure::new(Exit::NotFound, message).next(match all.is_empty() {
-        true => "It has no routes.".to_owned(),
-        false => format!("Its routes are: {}.", all.join(", ")),
+    Failure::new(Exit::NotFound, message).next(if all.is_empty() {
+        "It has no routes.".to_owned()
+    } else {
+        format!("Its routes are: {}.", all.join(", "))
     })
 }
 

@@ -60,7 +60,7 @@ pub(crate) struct RestoreArgs {
 
 pub(super) async fn backup(context: &Context, args: BackupArgs) -> Result<(), Failure> {
     let flags = [("stop", args.stop), ("pause", args.pause)];
-    let path = request(context, (&args.name, "backup"), args.node.as_deref(), flags).await?;
+    let path = request(context, &args.name, "backup", args.node.as_deref(), flags).await?;
     let file = args
         .output
         .as_deref()
@@ -99,9 +99,10 @@ fn incomplete(args: &BackupArgs, error: &impl std::fmt::Display) -> Failure {
         "the backup of volume {} is incomplete: {error}",
         args.name
     ));
-    failure.next(match args.stop {
-        true => "The manager's log has the reason. Check with \"swarmr service ls\" that the services run again.",
-        false => "The manager's log has the reason.",
+    failure.next(if args.stop {
+        "The manager's log has the reason. Check with \"swarmr service ls\" that the services run again."
+    } else {
+        "The manager's log has the reason."
     })
 }
 
@@ -120,13 +121,7 @@ async fn interrupted() {
 
 pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), Failure> {
     let flags = [("stop", args.stop), ("force", args.force)];
-    let path = request(
-        context,
-        (&args.name, "restore"),
-        args.node.as_deref(),
-        flags,
-    )
-    .await?;
+    let path = request(context, &args.name, "restore", args.node.as_deref(), flags).await?;
     let file = args.input.as_deref().filter(|file| *file != Path::new("-"));
     let shown = file.unwrap_or(Path::new("standard input"));
     let input: Box<dyn Read + Send> = match file {
@@ -159,7 +154,8 @@ pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), 
 /// Builds the URL of a backup or restore request.
 async fn request(
     context: &Context,
-    (name, verb): (&str, &str),
+    name: &str,
+    verb: &str,
     node: Option<&str>,
     flags: [(&str, bool); 2],
 ) -> Result<String, Failure> {
@@ -218,14 +214,15 @@ enum Output {
 impl Output {
     fn open(file: Option<&Path>) -> Result<Self, Failure> {
         let Some(file) = file else {
-            return match io::stdout().is_terminal() {
-                true => Err(Failure::usage(
+            return if io::stdout().is_terminal() {
+                Err(Failure::usage(
                     "cannot write an archive to a terminal: use -o FILE, or redirect standard output",
-                )),
-                false => Ok(Self::Stream(
+                ))
+            } else {
+                Ok(Self::Stream(
                     Box::new(io::stdout()),
                     "standard output".into(),
-                )),
+                ))
             };
         };
         let opened = if fs::metadata(file).is_ok_and(|found| !found.is_file()) {

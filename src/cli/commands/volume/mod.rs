@@ -175,7 +175,8 @@ async fn post(
 }
 
 async fn inspect(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
-    let (mut found, mut failures) = (Vec::<Data>::new(), Vec::new());
+    let mut found = Vec::<Data>::new();
+    let mut failures = Vec::new();
     for volume in &args.volumes {
         match context.get(&path(&[volume]), &[("size", "1")]).await {
             Ok(object) => found.push(object),

@@ -159,7 +159,8 @@ fn parse_routes(table: &str) -> Vec<Route> {
                     // The kernel prints the network-order bytes as a native-endian integer.
                     .map(|value| Ipv4Addr::from(value.to_ne_bytes()))
             };
-            let (destination, mask) = (address(1)?, address(7)?);
+            let destination = address(1)?;
+            let mask = address(7)?;
             let prefix = u8::try_from(u32::from(mask).count_ones()).ok()?;
             if prefix == 0 {
                 return None;

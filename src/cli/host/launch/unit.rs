@@ -53,9 +53,12 @@ impl Units {
     pub(super) fn install(&self, program: &Path) -> Result<(), Failure> {
         let start = format!("{START}{} daemon", quote(&program.to_string_lossy()));
         let lines = include_str!("../../../../scripts/swarmr.service").lines();
-        let lines = lines.map(|line| match line.starts_with(START) {
-            true => format!("{start}\n"),
-            false => format!("{line}\n"),
+        let lines = lines.map(|line| {
+            if line.starts_with(START) {
+                format!("{start}\n")
+            } else {
+                format!("{line}\n")
+            }
         });
         write(&self.directories[0].join(UNIT), &lines.collect::<String>())
     }
@@ -148,9 +151,10 @@ fn quote(word: &str) -> String {
         .replace('%', "%%")
         .replace('$', "$$");
     let is_special = |it: char| it.is_whitespace() || "\"'\\;".contains(it);
-    match word.is_empty() || word.contains(is_special) {
-        true => format!("\"{escaped}\""),
-        false => escaped,
+    if word.is_empty() || word.contains(is_special) {
+        format!("\"{escaped}\"")
+    } else {
+        escaped
     }
 }
 

@@ -190,14 +190,15 @@ impl Tracker {
             }
             _ => {
                 let stable = self.check_convergence(snapshot, reached, expected, now, &mut lines);
-                match stable {
-                    false => Verdict::Waiting,
-                    true if state == "rollback_completed" && !self.wants_rollback => {
-                        Verdict::RolledBack(message())
-                    }
+                if !stable {
+                    Verdict::Waiting
+                } else if state == "rollback_completed" && !self.wants_rollback {
+                    Verdict::RolledBack(message())
+                } else if matches!(state, "updating" | "rollback_started") {
                     // The tasks have converged, but the daemon's monitoring period has not ended.
-                    true if matches!(state, "updating" | "rollback_started") => Verdict::Waiting,
-                    true => Verdict::Converged,
+                    Verdict::Waiting
+                } else {
+                    Verdict::Converged
                 }
             }
         };

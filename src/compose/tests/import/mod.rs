@@ -145,7 +145,8 @@ fn services_with_unavailable_secrets_are_named() {
 
 #[test]
 fn on_the_same_machines_services_go_over_one_by_one() {
-    let (old, here) = (dockers(), same_machines());
+    let old = dockers();
+    let here = same_machines();
     let wishes = wishes(&["shop_key"], &["shop", "agent"]);
     let plan = plan(&old, &here, &wishes);
     assert!(plan.is_alongside);
@@ -153,7 +154,8 @@ fn on_the_same_machines_services_go_over_one_by_one() {
         let moves = moves(&old, services, true);
         moves.iter().map(ToString::to_string).collect()
     };
-    let (all, one) = (told(&wishes.moved), told(&["shop_web".to_owned()].into()));
+    let all = told(&wishes.moved);
+    let one = told(&["shop_web".to_owned()].into());
     compare("alongside", &format!("{plan}---\n{all}---\n{one}"));
 }
 
@@ -262,10 +264,8 @@ fn moved_service_has_no_tasks_and_can_move_back() {
         assert_ne!(left, spec);
         assert_eq!(parked(&left), None, "repeating it changes nothing");
         let back = unparked(&left).unwrap();
-        let (back, spec): (swarmr_spec::ServiceSpec, _) = (
-            serde_json::from_value(back).unwrap(),
-            serde_json::from_value(spec).unwrap(),
-        );
+        let back: swarmr_spec::ServiceSpec = serde_json::from_value(back).unwrap();
+        let spec = serde_json::from_value(spec).unwrap();
         assert!(swarmr_compose::same(&back, &spec));
     }
     let job = serde_json::to_value(&old.service("migrate").unwrap().spec).unwrap();
@@ -275,7 +275,8 @@ fn moved_service_has_no_tasks_and_can_move_back() {
 #[test]
 fn interrupted_import_resumes() {
     let wishes = wishes(&["shop_key"], &["shop_web"]);
-    let (mut old, here) = (dockers(), same_machines());
+    let mut old = dockers();
+    let here = same_machines();
     let here = carried_out(&plan(&old, &here, &wishes), here);
     // The service was created in swarmr, but has not been stopped in Docker yet.
     assert_eq!(moves(&old, &wishes.moved, true).len(), 1);

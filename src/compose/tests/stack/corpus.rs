@@ -114,7 +114,8 @@ fn dockers_own_client_makes_the_same_of_a_file() {
             .find(|ours| ours.name == theirs.name)
             .unwrap();
         if !stack::same(ours, &theirs) {
-            let (ours, theirs) = (serde_json::to_value(ours), serde_json::to_value(theirs));
+            let ours = serde_json::to_value(ours);
+            let theirs = serde_json::to_value(theirs);
             panic!("ours: {:#}\ntheirs: {:#}", ours.unwrap(), theirs.unwrap());
         }
     }

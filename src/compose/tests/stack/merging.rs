@@ -49,11 +49,15 @@ fn every_way_of_layering_gives_the_values_of_compose() {
             json!({"Name": "d", "Options": {"a": "b"}}),
         ),
     ] {
-        let (mut documents, mut extended, mut included) = (Vec::new(), Vec::new(), Vec::new());
+        let mut documents = Vec::new();
+        let mut extended = Vec::new();
+        let mut included = Vec::new();
         for (number, keys) in layers.iter().rev().enumerate() {
-            let (name, next) = (format!("{number}.yml"), format!("{}.yml", number + 1));
+            let name = format!("{number}.yml");
+            let next = format!("{}.yml", number + 1);
             let text = format!("{SERVICE}{keys}\n");
-            let (mut extends, mut include) = (String::new(), String::new());
+            let mut extends = String::new();
+            let mut include = String::new();
             if number + 1 < layers.len() {
                 extends = format!("    extends: {{file: {next}, service: a}}");
                 include = format!("include: [{next}]");

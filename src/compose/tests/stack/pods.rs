@@ -380,9 +380,12 @@ fn the_routes_of_a_selector_service_use_the_stacks_secrets() {
 #[test]
 fn the_printed_file_converts_to_the_same_stack() {
     for file in [POD, OBJECTS, ROUTED] {
-        let read = |path: &str| match path.ends_with(".env") {
-            true => Content::Missing,
-            false => Content::Bytes(file.into()),
+        let read = |path: &str| {
+            if path.ends_with(".env") {
+                Content::Missing
+            } else {
+                Content::Bytes(file.into())
+            }
         };
         let (printed, _) = settle(&request(&["0"], &[]), read, stack::compose).unwrap();
         assert_eq!(convert(&[&printed]), convert(&[file]), "{printed}");

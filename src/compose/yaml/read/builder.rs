@@ -197,7 +197,8 @@ impl<'a> Builder<'a> {
                 message: "the alias refers to an anchor that contains it".to_owned(),
             });
         };
-        let (height, size) = (anchored.height, anchored.size);
+        let height = anchored.height;
+        let size = anchored.size;
         self.count(place, size)?;
         self.fits(place, height)?;
         let node = self.anchors.get(&anchor).map(|it| it.node.clone());

@@ -66,8 +66,10 @@ impl Tracer {
         let Ok(place) = self.places.clone().try_acquire_owned() else {
             return;
         };
-        let (control, events) = (context.control.clone(), context.events.clone());
-        let (target, shutdown) = (self.target.clone(), context.shutdown.clone());
+        let control = context.control.clone();
+        let events = context.events.clone();
+        let target = self.target.clone();
+        let shutdown = context.shutdown.clone();
         self.tasks.spawn(async move {
             tokio::select! {
                 () = shutdown.cancelled() => {}
@@ -126,11 +128,13 @@ fn changed_service(record: &Record) -> Option<(ServiceId, Timestamp)> {
 /// Collects task events until no task is still starting.
 async fn listen(events: Arc<EventHub>, mut builder: SpanBuilder) -> SpanBuilder {
     let mut reader = Reader::new(events, true);
-    let (latest, mut heard_at) = (Instant::now() + MAX_DURATION, Instant::now());
+    let latest = Instant::now() + MAX_DURATION;
+    let mut heard_at = Instant::now();
     loop {
-        let until = match builder.is_in_progress() {
-            true => latest,
-            false => latest.min(heard_at + QUIET),
+        let until = if builder.is_in_progress() {
+            latest
+        } else {
+            latest.min(heard_at + QUIET)
         };
         let Ok(Some(event)) = timeout_at(until, reader.next()).await else {
             return builder;

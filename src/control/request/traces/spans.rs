@@ -156,7 +156,8 @@ mod tests {
 
     #[test]
     fn each_new_task_has_spans_for_its_steps() {
-        let (web, db) = (ServiceId::from_bits(1), ServiceId::from_bits(2));
+        let web = ServiceId::from_bits(1);
+        let db = ServiceId::from_bits(2);
         let mut builder = SpanBuilder::new(web, Timestamp(10));
         for event in [
             event("0", web, 5, "create", "pending"),

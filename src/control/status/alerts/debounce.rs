@@ -57,12 +57,12 @@ impl Debouncer {
         }
         let is_over = |key: &AlertKey, seen: &Seen| {
             let kind = Kind::of(&key.0);
-            let patience = kind.map_or(Nanos::ZERO, |kind| kind.ends_after);
+            let time_limit = kind.map_or(Nanos::ZERO, |kind| kind.ends_after);
             let is_removed = || match state.alert(key) {
                 Some(alert) => subject::is_obsolete(state, alert),
                 None => !subject::existed(state, &key.0, &key.1, state.to_cluster_time(seen.last)),
             };
-            !current.contains_key(key) && (now - seen.last >= patience || is_removed())
+            !current.contains_key(key) && (now - seen.last >= time_limit || is_removed())
         };
         let ended = state.alerts().map(|alert| alert.key());
         let ended = ended.filter(|key| self.0.get(key).is_some_and(|seen| is_over(key, seen)));

@@ -31,8 +31,10 @@ fn found(state: &State, loads: &Loads, now: Timestamp) -> Vec<Alert> {
         Some((state.node(*id)?, disk))
     });
     let alerts = disks.map(|(node, disk)| {
-        let (name, gib) = (name(node), |bytes: u64| bytes >> 30);
-        let (used, total) = (gib(disk.used_bytes), gib(disk.total_bytes));
+        let name = name(node);
+        let gib = |bytes: u64| bytes >> 30;
+        let used = gib(disk.used_bytes);
+        let total = gib(disk.total_bytes);
         Alert {
             id: DISK_FILLING.id.to_owned(),
             severity: DISK_FILLING.severity,

@@ -57,7 +57,9 @@ pub(crate) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
 
 /// Raises and resolves alerts while this manager is the leader. Runs until the server shuts down.
 pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToken) {
-    let (mut memory, mut full_disks, mut count) = (Debouncer::default(), Vec::new(), 0_u32);
+    let mut memory = Debouncer::default();
+    let mut full_disks = Vec::new();
+    let mut count = 0_u32;
     let mut looks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -65,9 +67,11 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
             () = shutdown.cancelled() => return,
             _ = looks.tick() => {}
         }
-        let (consensus, standing) = (control.consensus(), control.standing());
+        let consensus = control.consensus();
+        let standing = control.standing();
         if !leads(&consensus, &standing) {
-            (memory, count) = (Debouncer::default(), 0);
+            memory = Debouncer::default();
+            count = 0;
             continue;
         }
         if count.is_multiple_of(DISKS_EVERY) {

@@ -28,7 +28,7 @@ use super::keyring::Keyring;
 const LOCK: &str = "lock";
 const VERSION: &str = "VERSION";
 /// The directory that keeps the log of a replaced Raft group.
-const FORMER_RAFT: &str = "raft.before";
+const PREVIOUS_RAFT: &str = "raft.before";
 const PARTS: [&str; 4] = ["node", "tls", "raft", "agent"];
 
 /// The settings that a node needs to rejoin after a restart.
@@ -170,7 +170,7 @@ impl StateDirectory {
         if self.keyring.renew()? {
             // Delete the archived Raft log. Its key is being discarded, and may have been stored
             // unprotected.
-            remove(&self.root.join(FORMER_RAFT))?;
+            remove(&self.root.join(PREVIOUS_RAFT))?;
             for name in swarmr_agent::SEALED {
                 self.reencrypt_file(name)?;
             }
@@ -206,9 +206,10 @@ impl StateDirectory {
     /// Discards the previous data key. Call this once the Raft log uses the newest key, or if there
     /// is no log. If `reencrypt` failed, the previous key is kept and the next start retries.
     pub(crate) fn settle(&self) -> anyhow::Result<()> {
-        match self.is_behind.load(Ordering::Relaxed) {
-            true => Ok(()),
-            false => self.keyring.settle(),
+        if self.is_behind.load(Ordering::Relaxed) {
+            Ok(())
+        } else {
+            self.keyring.settle()
         }
     }
 
@@ -285,7 +286,8 @@ impl StateDirectory {
     /// Moves a newly written log into place if it belongs to `raft_id`. Otherwise deletes it as the
     /// remains of an interrupted attempt.
     pub(crate) fn settle_raft(&self, raft_id: u64) -> anyhow::Result<()> {
-        let (next, path) = (self.next_raft(), self.raft());
+        let next = self.next_raft();
+        let path = self.raft();
         if !next.exists() {
             return Ok(());
         }
@@ -305,16 +307,16 @@ impl StateDirectory {
         if swarmr_raft::member_of(&path).is_none() {
             return Ok(());
         }
-        let former = self.root.join(FORMER_RAFT);
-        remove(&former)?;
-        fs::rename(&path, former).with_context(|| format!("cannot move {} aside", path.display()))
+        let previous = self.root.join(PREVIOUS_RAFT);
+        remove(&previous)?;
+        fs::rename(&path, previous).with_context(|| format!("cannot move {} aside", path.display()))
     }
 
     /// Moves the audit log next to the archived Raft log, because the new Raft group may reuse the
     /// record numbers.
     pub(crate) fn archive_audit(&self) -> anyhow::Result<()> {
-        let former = self.root.join(FORMER_RAFT).join("audit");
-        match fs::rename(self.audit(), former) {
+        let previous = self.root.join(PREVIOUS_RAFT).join("audit");
+        match fs::rename(self.audit(), previous) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(error).context("cannot move the audit log aside")
             }
@@ -338,7 +340,7 @@ impl StateDirectory {
             self.clear(part)?;
         }
         remove(&self.next_raft())?;
-        remove(&self.root.join(FORMER_RAFT))?;
+        remove(&self.root.join(PREVIOUS_RAFT))?;
         remove(&self.audit())?;
         // Make the recreated directories durable. Otherwise a crash could lose them, together with
         // the files that the next cluster writes into them.

@@ -78,9 +78,10 @@ impl std::fmt::Debug for KeyState {
 impl KeyState {
     /// Returns the state for a directory without keys.
     fn none_at(level: ClusterVersion) -> Self {
-        match level >= ClusterVersion::SECOND {
-            true => Self::Nothing,
-            false => Self::Unwanted,
+        if level >= ClusterVersion::SECOND {
+            Self::Nothing
+        } else {
+            Self::Unwanted
         }
     }
 }
@@ -211,9 +212,10 @@ impl Keyring {
     /// Returns the stored form of a private key.
     pub(crate) fn seal_private_key(&self, pem: &str) -> anyhow::Result<String> {
         let sealed = self.seal(PRIVATE_KEY, pem.as_bytes())?;
-        Ok(match sealed.starts_with(MAGIC) {
-            true => format!("{BEGIN}{}{END}", STANDARD.encode(sealed)),
-            false => pem.to_owned(),
+        Ok(if sealed.starts_with(MAGIC) {
+            format!("{BEGIN}{}{END}", STANDARD.encode(sealed))
+        } else {
+            pem.to_owned()
         })
     }
 
@@ -255,9 +257,10 @@ impl Keyring {
             KeyState::Locked(_) => bail!("this node's keys are locked"),
         };
         let mut changed = before.clone().unwrap_or_else(|| {
-            Keys::fresh(match self.signs.iter().any(|path| path.exists()) {
-                true => Before::Plain,
-                false => Before::Nothing,
+            Keys::fresh(if self.signs.iter().any(|path| path.exists()) {
+                Before::Plain
+            } else {
+                Before::Nothing
             })
         });
         change(&mut changed);

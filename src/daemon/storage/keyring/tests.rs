@@ -42,7 +42,8 @@ fn keys_are_locked_rotated_and_opened_with_what_the_node_knew() {
     let disk = Disk::new();
     let keyring = disk.start();
     assert!(!keyring.renew().unwrap(), "no earlier keys exist");
-    let (bytes, file) = (sealed(&keyring), keyring.seal("file", b"text").unwrap());
+    let bytes = sealed(&keyring);
+    let file = keyring.seal("file", b"text").unwrap();
     assert!(!disk.start().is_locked() && !keyring.renew().unwrap());
     keyring.follow(Some(&key(1)), 5).unwrap();
     // A restarting manager replays older states.
@@ -56,10 +57,10 @@ fn keys_are_locked_rotated_and_opened_with_what_the_node_knew() {
     assert!(restarted.renew().unwrap());
     assert_eq!(restarted.open("file", file).unwrap(), b"text");
     let sealing = found(&restarted);
-    let Former::Seal(former) = sealing.former else {
+    let Former::Seal(previous) = sealing.former else {
         panic!("the key was stored unlocked and is still in use");
     };
-    assert_eq!(former.open(b"x", &bytes).unwrap(), b"data");
+    assert_eq!(previous.open(b"x", &bytes).unwrap(), b"data");
     restarted.settle().unwrap();
     let bytes = sealed(&restarted);
 

@@ -70,9 +70,10 @@ fn endpoints(body: &Value) -> impl Iterator<Item = (&String, &Value)> {
 }
 
 fn require(gap: Gap, value: &Value, minor: u32, path: &[&str]) -> Result<(), ApiError> {
-    match is_set(value, path) {
-        true => gap.require(minor, &path.join(".")),
-        false => Ok(()),
+    if is_set(value, path) {
+        gap.require(minor, &path.join("."))
+    } else {
+        Ok(())
     }
 }
 
@@ -134,7 +135,8 @@ fn check_options_match(mount: &Value, kind: &str) -> Result<(), ApiError> {
 /// Converts the mount to an entry of `Binds`, for which the engine creates a missing source
 /// directory. Returns `None` if `Binds` cannot express the mount.
 fn as_bind(mount: &Value) -> Option<String> {
-    let (source, target) = (text(mount, &["Source"]), text(mount, &["Target"]));
+    let source = text(mount, &["Source"]);
+    let target = text(mount, &["Target"]);
     let propagation = text(mount, &["BindOptions", "Propagation"]);
     // In `Binds`, a relative source would be read as a volume name.
     let is_plain = |path: &str| path.starts_with('/') && !path.contains(':');

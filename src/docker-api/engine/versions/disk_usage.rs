@@ -54,7 +54,9 @@ pub(in crate::engine) fn translate(
 fn summarize(list: &str, usage: &Value) -> Value {
     // The engine reports -1 for values that it has not measured.
     let bytes = |value: &Value| value.as_u64().unwrap_or(0);
-    let (mut active, mut total, mut in_use) = (0_u64, 0_u64, 0_u64);
+    let mut active = 0_u64;
+    let mut total = 0_u64;
+    let mut in_use = 0_u64;
     let all = items(usage, &[list]);
     for item in all {
         let (is_active, size) = match list {

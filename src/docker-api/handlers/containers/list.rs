@@ -53,9 +53,10 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     });
     let others: Vec<Arc<Node>> = others.cloned().collect();
     let ours = async {
-        match wanted.includes(here) {
-            true => wanted.list(&api.engine, here, ENGINE_DEADLINE).await,
-            false => Ok((StatusCode::OK, Value::Array(Vec::new()))),
+        if wanted.includes(here) {
+            wanted.list(&api.engine, here, ENGINE_DEADLINE).await
+        } else {
+            Ok((StatusCode::OK, Value::Array(Vec::new())))
         }
     };
     let theirs = futures::stream::iter(others)
@@ -260,9 +261,10 @@ impl ListQuery {
             bounds,
             limit: limit_of(&req.query),
             only: api.caller.namespaces().map(|_| state.clone()),
-            deadline: match req.query.loose_flag("size") {
-                true => SIZES_DEADLINE,
-                false => LIST_DEADLINE,
+            deadline: if req.query.loose_flag("size") {
+                SIZES_DEADLINE
+            } else {
+                LIST_DEADLINE
             },
         })
     }
@@ -296,7 +298,8 @@ impl ListQuery {
         }
         let query = self.query.with("filters", &filters.to_json());
         let ask = async |query: &str| {
-            let (target, headers) = (format!("/containers/json?{query}"), HeaderMap::new());
+            let target = format!("/containers/json?{query}");
+            let headers = HeaderMap::new();
             let req = engine.ask_in(self.version, Method::GET, &target, headers, deadline);
             req.await
         };
@@ -337,7 +340,8 @@ mod tests {
     #[test]
     fn hidden_containers_do_not_use_up_the_limit() {
         let sandbox = json!({"Id": "s", "Labels": {LABEL_SANDBOX: ""}});
-        let (new, old) = (json!({"Id": "n", "Labels": null}), json!({"Id": "o"}));
+        let new = json!({"Id": "n", "Labels": null});
+        let old = json!({"Id": "o"});
         let kept = |mut list: Value, limit| {
             let is_short = keep_listed(&mut list, limit, |it| !is_sandbox(it));
             (list, is_short)

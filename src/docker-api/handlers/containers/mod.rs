@@ -57,7 +57,8 @@ pub(crate) async fn forward_to_engine(
             return forward_to_node(api, request, version, path, there, look).await;
         }
     };
-    let (method, parts) = (request.method().clone(), segments(&path));
+    let method = request.method().clone();
+    let parts = segments(&path);
     // An engine decodes slashes before it routes, and accepts them in a container's name.
     let decoded = parts.join("/");
     let is_inspection = decoded.starts_with("containers/") && decoded.ends_with("/json");
@@ -99,7 +100,8 @@ pub(crate) async fn forward_to_engine(
 /// contains no secret.
 async fn inspection(api: &Api, engine: &Engine, response: Response<Body>) -> HandlerResult {
     let bytes = engine.read_bytes(response).await?;
-    let (mut container, order): (Value, KeyOrder) = (engine.parse(&bytes)?, engine.parse(&bytes)?);
+    let mut container: Value = engine.parse(&bytes)?;
+    let order: KeyOrder = engine.parse(&bytes)?;
     Translation::new(&Catalog::cached(api)).apply(&mut container);
     redact::secret_variables(&mut container);
     redact::secret_command(&mut container);
@@ -166,7 +168,7 @@ async fn forward_to_node(
     there: RemoteTarget,
     look: BodyCheck,
 ) -> HandlerResult {
-    let Some(errand) = EngineRequest::read(request.method().as_str(), &there.path) else {
+    let Some(engine_request) = EngineRequest::read(request.method().as_str(), &there.path) else {
         return Err(ApiError::new(
             StatusCode::CONFLICT,
             format!(
@@ -182,13 +184,14 @@ async fn forward_to_node(
     let path = there.path.clone();
     let cleared = guard::clear(api, &engine, request, version, path, look).await?;
     let answer = cleared.send(&engine, version);
-    let answer = match errand.begins_at_once() {
-        true => timeout(BEGIN_DEADLINE, answer)
+    let answer = if engine_request.begins_at_once() {
+        timeout(BEGIN_DEADLINE, answer)
             .await
-            .unwrap_or_else(|_| Err(engine.slow(BEGIN_DEADLINE)))?,
-        false => answer.await?,
+            .unwrap_or_else(|_| Err(engine.slow(BEGIN_DEADLINE)))?
+    } else {
+        answer.await?
     };
-    match errand {
+    match engine_request {
         EngineRequest::Container { action: "exec", .. } if answer.status().is_success() => {
             with_node(answer, there.node.id).await
         }
@@ -203,12 +206,13 @@ async fn forward_to_node(
 }
 
 fn require_up(node: &Node) -> Result<(), ApiError> {
-    match node.responds() {
-        true => Ok(()),
-        false => Err(ApiError::engine_unreachable(format!(
+    if node.responds() {
+        Ok(())
+    } else {
+        Err(ApiError::engine_unreachable(format!(
             "this container is on node {}, which is down",
             name(node)
-        ))),
+        )))
     }
 }
 
@@ -230,11 +234,11 @@ async fn target(api: &Api, path: &str) -> Result<Target, ApiError> {
     if api.caller.namespaces().is_some() {
         return own::target(api, path).await;
     }
-    let there = elsewhere(api, path).await?;
+    let there = remote_target(api, path).await?;
     Ok(there.map_or_else(|| Target::Here(path.to_owned()), Target::There))
 }
 
-async fn elsewhere(api: &Api, path: &str) -> Result<Option<RemoteTarget>, ApiError> {
+async fn remote_target(api: &Api, path: &str) -> Result<Option<RemoteTarget>, ApiError> {
     let state = api.control.local_state();
     let Some(here) = api
         .here_if_cluster_wide()

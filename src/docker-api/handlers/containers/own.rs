@@ -32,13 +32,14 @@ pub(super) async fn target(api: &Api, path: &str) -> Result<Target, ApiError> {
         )
     };
     let here = api.here().ok_or_else(missing)?;
-    let (node, object) = match is_exec {
-        true => read_exec(reference).unwrap_or_else(|| (here, reference.to_owned())),
-        false => match location::find(&state, None, reference) {
+    let (node, object) = if is_exec {
+        read_exec(reference).unwrap_or_else(|| (here, reference.to_owned()))
+    } else {
+        match location::find(&state, None, reference) {
             ContainerLocation::Node(found) => (found.node, found.container),
             ContainerLocation::Ambiguous(matches) => return Err(ambiguous(reference, matches)),
             ContainerLocation::Nowhere => return Err(missing()),
-        },
+        }
     };
     let node = state.node(node).ok_or_else(missing)?.clone();
     let remote = (node.id != here).then(|| api.engine.of_node(&node, api.control.clone()));

@@ -59,14 +59,14 @@ struct Ordered<S> {
 pub(super) fn ordered(
     messages: impl Stream<Item = SourceMessage> + Send,
     beginning: usize,
-    patience: Duration,
+    time_limit: Duration,
     since: Timestamp,
 ) -> impl Stream<Item = Result<Bytes, Dropped>> + Send {
     let ordered = Ordered {
         messages: Box::pin(messages),
         has_ended: false,
         beginning,
-        patience: Instant::now() + patience,
+        patience: Instant::now() + time_limit,
         held: BinaryHeap::new(),
         came: 0,
         holds: VecDeque::new(),
@@ -127,7 +127,8 @@ impl<S: Stream<Item = SourceMessage>> Ordered<S> {
             SourceMessage::Gap { at } => {
                 // The client gets the later events when it resumes.
                 self.held.retain(|Reverse((held, ..))| *held < at);
-                (self.gap, self.has_ended) = (Some(at), true);
+                self.gap = Some(at);
+                self.has_ended = true;
             }
             SourceMessage::Event { at, line } => {
                 self.held.push(Reverse((at, self.came, line)));

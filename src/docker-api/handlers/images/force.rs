@@ -51,12 +51,14 @@ pub(crate) async fn resolve_forced_update(
     });
     let unchanged: BTreeSet<String> = unchanged.map(|it| it.spec.image.clone()).collect();
     let main = spec.task_template.container_spec.image.clone();
-    let (mut warnings, anonymous) = (Vec::new(), HeaderMap::new());
+    let mut warnings = Vec::new();
+    let anonymous = HeaderMap::new();
     for pinned in unchanged {
         // The client's credentials are for the registry of the main container's image.
-        let headers = match image::registry(&pinned) == image::registry(&main) {
-            true => &req.headers,
-            false => &anonymous,
+        let headers = if image::registry(&pinned) == image::registry(&main) {
+            &req.headers
+        } else {
+            &anonymous
         };
         let Some(resolved) = resolve_again(api, headers, &pinned, &mut warnings).await else {
             continue;

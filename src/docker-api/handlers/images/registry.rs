@@ -51,7 +51,8 @@ impl<'a> Repository<'a> {
     /// with. These are the login of a service that runs an image of this repository, and the
     /// cluster's login for the registry.
     pub(crate) fn new(api: &'a Api, headers: &HeaderMap, reference: &str) -> Self {
-        let (name, host) = (image::repository(reference), image::registry(reference));
+        let name = image::repository(reference);
+        let host = image::registry(reference);
         let sent = services::login(headers, reference).map(|login| login.auth);
         let mut logins = Vec::from_iter(sent.map(LoginSource::Stored));
         // Only operators and admins may use the stored logins. Unlike viewers, they can already

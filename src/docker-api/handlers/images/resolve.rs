@@ -83,9 +83,10 @@ pub(crate) async fn resolve(
     };
     let builds = resolver.builds();
     let is_certain = |holder: &&ImageHolder| resolver.origin(holder) == ImageOrigin::Local;
-    let limit = match builds.iter().any(is_certain) {
-        true => COURTESY_DEADLINE,
-        false => registry::DEADLINE,
+    let limit = if builds.iter().any(is_certain) {
+        COURTESY_DEADLINE
+    } else {
+        registry::DEADLINE
     };
     match repository.inspect(name, limit).await {
         Ok(description) => resolver.with_registry(description, builds).await,
@@ -132,7 +133,8 @@ impl<'a> Resolver<'a> {
         description: Value,
         mut builds: Vec<&'a ImageHolder>,
     ) -> Result<Resolution, ApiError> {
-        let (name, host) = (&self.name, &self.repository.host);
+        let name = &self.name;
+        let host = &self.repository.host;
         let current: Option<Digest> = digest_in(&description).and_then(|it| it.parse().ok());
         let is_current = |holder: &ImageHolder| current.is_some_and(|it| holder.is_known_as(it));
         builds.retain(|holder| !is_current(holder));
@@ -144,7 +146,8 @@ impl<'a> Resolver<'a> {
         let selected = select_holder(&builds, self.here)
             .map_err(|error| ApiError::new(StatusCode::CONFLICT, error.to_string()))?;
         if let Some(build) = selected {
-            let (id, node) = (build.image, &build.hostname);
+            let id = build.image;
+            let node = &build.hostname;
             let mut resolution = self.held_by(build);
             resolution.warnings.push(format!(
                 "using {name}@{id}, which was built or loaded on node {node}, and not the image of \
@@ -198,7 +201,8 @@ impl<'a> Resolver<'a> {
         mut error: ApiError,
         builds: &[&'a ImageHolder],
     ) -> Result<Resolution, ApiError> {
-        let (name, host) = (&self.name, &self.repository.host);
+        let name = &self.name;
+        let host = &self.repository.host;
         let candidates = match builds {
             [] => without_superseded(self.holders),
             builds => builds.to_vec(),
@@ -208,13 +212,14 @@ impl<'a> Resolver<'a> {
         // Pulling by digest does not update the tag, so the image that a node has under the tag may
         // be older than the one that services run.
         let is_build = tagged.is_some_and(|holder| self.origin(holder) == ImageOrigin::Local);
-        let deployed = match is_build {
-            true => None,
-            false => self.deployed().await.filter(|(_, deployed)| {
+        let deployed = if is_build {
+            None
+        } else {
+            self.deployed().await.filter(|(_, deployed)| {
                 // A creation time of zero means that the engine did not report one.
                 let created = deployed.created_at();
                 created.0 == 0 || tagged.is_none_or(|tagged| created >= tagged.created_at())
-            }),
+            })
         };
         let (mut resolution, used) = match (deployed, tagged) {
             (Some((resolution, _)), _) => (resolution, "which is already deployed".to_owned()),

@@ -35,7 +35,8 @@ pub(crate) async fn of_container(
     api: &Api,
     query: &ContainerLogQuery,
 ) -> Result<Option<ContainerLog>, String> {
-    let (state, selection) = (api.control.local_state(), Selection::default());
+    let state = api.control.local_state();
+    let selection = Selection::default();
     let container = Selected {
         name: &query.name,
         id: &query.id,

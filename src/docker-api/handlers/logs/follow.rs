@@ -121,7 +121,8 @@ impl Following {
                 break;
             }
             // A container can be started and replaced between two states.
-            let (replaced, current) = (selection.replaced(task), selection.of(state, task));
+            let replaced = selection.replaced(task);
+            let current = selection.of(state, task);
             let missed = if is_first { &[][..] } else { &replaced[..] };
             let known = self.known.entry(task.id).or_default();
             for container in missed.iter().chain(&current) {
@@ -188,7 +189,7 @@ impl Followed {
                     Err(Missing::Gone) if has_ended => return None,
                     Err(Missing::Gone) => {}
                     Err(Missing::Unreadable(why)) => match self.gap_notice(&why) {
-                        Some(told) => return Some(told),
+                        Some(notice) => return Some(notice),
                         None if has_ended => return None,
                         None => {}
                     },
@@ -203,8 +204,8 @@ impl Followed {
                 }
                 Some(Err(why)) => {
                     self.entries = None;
-                    if let Some(told) = self.gap_notice(&why) {
-                        return Some(told);
+                    if let Some(notice) = self.gap_notice(&why) {
+                        return Some(notice);
                     }
                 }
                 None => {

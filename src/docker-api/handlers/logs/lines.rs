@@ -133,10 +133,12 @@ pub(crate) fn follow_lines(
     };
     let logs = followed(&api.local_state(), &want.whose).into_iter();
     let logs = logs.map(|subject| {
-        let (reader, extent) = (reader.clone(), extent.clone());
+        let reader = reader.clone();
+        let extent = extent.clone();
         follow(subject, MAX_TASKS, reader, extent).boxed()
     });
-    let (control, text) = (api.control.clone(), want.text.to_lowercase());
+    let control = api.control.clone();
+    let text = want.text.to_lowercase();
     let written = stream::select_all(logs.collect::<Vec<_>>());
     let scope = want.scope();
     let lines = written.filter_map(move |written| {
@@ -206,12 +208,11 @@ fn newest(state: &State, whose: &[Subject]) -> Vec<Arc<Task>> {
 /// Returns the subjects to follow. If they have too many tasks, only the newest are followed.
 fn followed(state: &State, whose: &[Subject]) -> Vec<Subject> {
     let tasks = whose.iter().map(|subject| subject.tasks(state).len());
-    match tasks.sum::<usize>() > MAX_TASKS {
-        true => {
-            let newest = newest(state, whose).into_iter();
-            newest.map(|task| Subject::Task(task.id)).collect()
-        }
-        false => whose.to_vec(),
+    if tasks.sum::<usize>() > MAX_TASKS {
+        let newest = newest(state, whose).into_iter();
+        newest.map(|task| Subject::Task(task.id)).collect()
+    } else {
+        whose.to_vec()
     }
 }
 
@@ -304,10 +305,12 @@ impl Search {
 
     /// Returns as much of a log's tail as arrived in time, with a notice if it is incomplete.
     async fn end_of(&self, source: Source) -> VecDeque<LogLine> {
-        let (task, now) = (source.task.id, self.reader.control.now());
-        let depth = match self.text.is_empty() {
-            true => self.most,
-            false => self.most * SEARCHED,
+        let task = source.task.id;
+        let now = self.reader.control.now();
+        let depth = if self.text.is_empty() {
+            self.most
+        } else {
+            self.most * SEARCHED
         };
         let extent = Extent {
             tail: Some(depth.to_string()),

@@ -271,8 +271,10 @@ mod tests {
     #[tokio::test]
     async fn missing_logs_are_reported_last() {
         let logs = vec![log("web.1", &["1 a", "torn"]), log("web.2", &["2 b"])];
-        let said = merged(logs, &["web.3: node h3 is down"]).await;
-        let (entries, warning) = said.split_once("warning: incomplete log stream").unwrap();
+        let message = merged(logs, &["web.3: node h3 is down"]).await;
+        let (entries, warning) = message
+            .split_once("warning: incomplete log stream")
+            .unwrap();
         assert_eq!(entries, "a b ");
         assert!(warning.contains("web.1: torn") && warning.contains("web.3: node h3 is down"));
     }

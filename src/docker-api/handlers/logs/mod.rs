@@ -44,10 +44,8 @@ pub(crate) async fn of_service(api: &Api, req: &BufferedRequest, name: &str) -> 
     check_streams(&req.query)?;
     let state = api.read().await?;
     let service = state.find_service(name)?;
-    let (selection, subject) = (
-        Selection::read(&req.query)?,
-        format!("service {}", service.name()),
-    );
+    let selection = Selection::read(&req.query)?;
+    let subject = format!("service {}", service.name());
     let tasks = || state.tasks_of(service.id);
     let specs = tasks().filter_map(|task| spec_of(&state, task));
     selection.check(&subject, specs.chain([&*service.spec]))?;
@@ -74,7 +72,8 @@ pub(crate) async fn of_task(api: &Api, req: &BufferedRequest, name: &str) -> Han
     check_streams(&req.query)?;
     let state = api.read().await?;
     let task = state.find_task(name)?;
-    let (selection, subject) = (Selection::read(&req.query)?, format!("task {}", task.id));
+    let selection = Selection::read(&req.query)?;
+    let subject = format!("task {}", task.id);
     selection.check(&subject, spec_of(&state, task).into_iter())?;
     let sources = Source::of_task(&state, task, &selection);
     if sources.is_empty() {
@@ -168,7 +167,8 @@ impl LogRequest {
             .map(|source| self.open_one(source))
             .buffered(AT_ONCE)
             .collect::<Vec<_>>();
-        let (mut logs, mut missing) = (Vec::new(), Vec::new());
+        let mut logs = Vec::new();
+        let mut missing = Vec::new();
         for opened in opened.await {
             match opened {
                 Ok(log) => logs.push(log),
@@ -186,7 +186,9 @@ impl LogRequest {
     }
 
     fn follow(&self, api: &Api, subject: Subject) -> Response<Body> {
-        let (reader, extent, style) = (self.reader.clone(), self.extent.clone(), self.style);
+        let reader = self.reader.clone();
+        let extent = self.extent.clone();
+        let style = self.style;
         let written = follow::follow(subject, usize::MAX, reader, extent);
         let pieces = written.map(move |it| style.write(&it.entry, &it.source.details));
         self.answer(api, pieces)

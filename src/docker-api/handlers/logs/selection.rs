@@ -93,9 +93,10 @@ impl Selection {
 
     /// Returns the selected containers of a task that exist, or existed.
     pub(super) fn of<'a>(&self, state: &'a State, task: &'a Task) -> Vec<Selected<'a>> {
-        let mut found = match self.previous {
-            true => self.replaced(task),
-            false => self.current(state, task),
+        let mut found = if self.previous {
+            self.replaced(task)
+        } else {
+            self.current(state, task)
         };
         found.retain(|it| *it.id != ContainerId::default());
         found
@@ -118,7 +119,8 @@ impl Selection {
     /// Returns the predecessors of the selected containers.
     pub(super) fn replaced<'a>(&self, task: &'a Task) -> Vec<Selected<'a>> {
         let replaced = self.reports(task).filter_map(|it| {
-            let (name, id) = (&it.name, &it.previous.as_ref()?.id);
+            let name = &it.name;
+            let id = &it.previous.as_ref()?.id;
             Some(Selected { name, id })
         });
         replaced.collect()

@@ -221,9 +221,10 @@ async fn refusal(body: Incoming) -> String {
 
 fn entries(body: Incoming, source: &Source) -> Entries {
     let entries = cut(body, source.is_raw);
-    match source.has_attributes {
-        true => Box::pin(entries.map_ok(Entry::split_attributes)),
-        false => entries,
+    if source.has_attributes {
+        Box::pin(entries.map_ok(Entry::split_attributes))
+    } else {
+        entries
     }
 }
 

@@ -70,7 +70,8 @@ async fn accept(api: &Arc<Api>, tasks: &TaskTracker, listener: TcpListener) {
             continue;
         };
         let slot = connections.admit(Owner::Address(from.ip()));
-        let (api, cache) = (api.clone(), cache.clone());
+        let api = api.clone();
+        let cache = cache.clone();
         tasks.spawn(async move { serve(&api, &cache, stream, &slot).await });
     }
 }

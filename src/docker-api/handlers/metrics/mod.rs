@@ -35,25 +35,31 @@ fn response(text: impl Into<Bytes>) -> Response<Body> {
 
 async fn text(api: &Api, by_task: bool) -> String {
     let control = &api.control;
-    let figures = control.figures().await;
+    let metrics = control.figures().await;
     let mut page = Page::default();
-    node::collect(&figures, by_task, &mut page);
-    if let (Some(load), Some(assignment)) = (&figures.load, control.assignment()) {
+    node::collect(&metrics, by_task, &mut page);
+    if let (Some(load), Some(assignment)) = (&metrics.load, control.assignment()) {
         routes::collect_traffic(&load.routes, &assignment.routing.routes, &mut page);
     }
     api.requests.write_metrics(&mut page);
     let state = control.local_state();
     if let (Some(here), Some(_)) = (api.here(), state.cluster()) {
-        let (consensus, standing) = (control.consensus(), control.standing());
+        let consensus = control.consensus();
+        let node_state = control.standing();
         let collect = || {
-            let report = status_report(&state, &consensus, &standing, control.cluster_time(&state));
+            let report = status_report(
+                &state,
+                &consensus,
+                &node_state,
+                control.cluster_time(&state),
+            );
             cluster::collect(&state, &report, &mut page);
         };
         compute::run(collect).await;
         if let Some(timeout) = control.election_timeout() {
             cluster::collect_election_timeout(timeout, &mut page);
         }
-        if let Some(manager) = &figures.manager {
+        if let Some(manager) = &metrics.manager {
             cluster::collect_manager(here, &consensus, manager, &mut page);
         }
     }

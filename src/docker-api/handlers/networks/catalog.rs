@@ -64,9 +64,10 @@ impl Catalog {
 
     /// Uses only this node's local knowledge, without querying other nodes.
     pub(crate) fn cached(api: &Api) -> Self {
-        match api.control.standing().is_manager() {
-            true => Self::of_state(api.local_state()),
-            false => Self::of_worker(api),
+        if api.control.standing().is_manager() {
+            Self::of_state(api.local_state())
+        } else {
+            Self::of_worker(api)
         }
     }
 

@@ -76,20 +76,19 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     }
     let id = NetworkId::from_bits(api.control.fresh_id());
     let mut warnings = Vec::new();
-    let op = match is_overlay || create.driver.is_empty() {
-        true => {
-            let options = create.ipam.as_ref().and_then(|it| it.options.as_ref());
-            if options.is_some_and(|it| !it.is_empty()) {
-                warnings.push("IPAM.Options: the default address driver has no options".to_owned());
-            }
-            let spec = Box::new(admit::network(create)?);
-            warnings.extend(network_warnings(&spec).iter().map(ToString::to_string));
-            Op::CreateNetwork { id, spec }
+    let op = if is_overlay || create.driver.is_empty() {
+        let options = create.ipam.as_ref().and_then(|it| it.options.as_ref());
+        if options.is_some_and(|it| !it.is_empty()) {
+            warnings.push("IPAM.Options: the default address driver has no options".to_owned());
         }
-        false => Op::CreateLocalNetwork {
+        let spec = Box::new(admit::network(create)?);
+        warnings.extend(network_warnings(&spec).iter().map(ToString::to_string));
+        Op::CreateNetwork { id, spec }
+    } else {
+        Op::CreateLocalNetwork {
             id,
             spec: Box::new(admit::local_network(create)?),
-        },
+        }
     };
     api.propose(op).await.map_err(|error| {
         let mut error = ApiError::from(error);
@@ -134,7 +133,8 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
         // A network with a node-local driver has different addresses and options on each node, so
         // show this node's.
         if matches!(network, AnyNetwork::Local(_)) {
-            (shown.ipam, shown.options) = (instance.ipam, instance.options);
+            shown.ipam = instance.ipam;
+            shown.options = instance.options;
             shown.enable_ipv6 = instance.enable_ipv6;
         }
     }
@@ -173,9 +173,10 @@ fn release_limit(state: &State, id: NetworkId) -> Option<Duration> {
     if is_named || has_selector || tasks.iter().any(|task| task.is_wanted()) {
         return None;
     }
-    Some(match tasks.is_empty() {
-        true => REPORT_WITHIN,
-        false => TASKS_STOP_WITHIN,
+    Some(if tasks.is_empty() {
+        REPORT_WITHIN
+    } else {
+        TASKS_STOP_WITHIN
     })
 }
 

@@ -43,7 +43,8 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
         let state = api.read_unrestricted().await?;
         let used = compute::run(|| in_use(&state)).await;
         for network in state.all_networks() {
-            let (id, shown) = (network.id(), wire::network::render_any(&network));
+            let id = network.id();
+            let shown = wire::network::render_any(&network);
             let namespace = state.namespace_of(&shown.name);
             let is_prunable = api.caller.role_in(namespace) >= Some(ClientRole::Operator)
                 && filters.fits("namespace", |it| it == namespace);

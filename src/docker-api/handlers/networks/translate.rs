@@ -27,7 +27,8 @@ impl Translation {
 
     fn of<'a>(networks: impl Iterator<Item = &'a AnyNetwork>) -> Self {
         let entry = |network: &AnyNetwork| {
-            let (name, id) = (network.name().to_owned(), network.id().to_string());
+            let name = network.name().to_owned();
+            let id = network.id().to_string();
             (network.engine_name(), ClusterName { name, id })
         };
         Self(networks.map(entry).collect())

@@ -130,9 +130,10 @@ async fn write<S: ObjectSpec>(
 }
 
 fn require<S: ObjectSpec>(state: &State, name: &str) -> Result<(), ApiError> {
-    match S::exists(state, name) {
-        true => Ok(()),
-        false => Err(not_found::<S>(name)),
+    if S::exists(state, name) {
+        Ok(())
+    } else {
+        Err(not_found::<S>(name))
     }
 }
 

@@ -116,7 +116,8 @@ fn add_reports(routes: &mut [RouteInfo], problems: &[String], loads: &Loads) {
 
 fn node_problems(state: &State, loads: &Loads) -> Vec<String> {
     let sentence = |node: &NodeId, what: &str, why: &str| {
-        let (node, why) = (name(state.node(*node)?), why.trim_end_matches('.'));
+        let node = name(state.node(*node)?);
+        let why = why.trim_end_matches('.');
         Some(format!("Node {node} {what}: {why}."))
     };
     let reported = loads.nodes.iter().flat_map(|(node, load)| {

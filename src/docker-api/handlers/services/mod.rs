@@ -176,8 +176,7 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
 }
 
 fn is_workload_update(req: &BufferedRequest, service: &Service) -> bool {
-    service.spec.workload().is_some()
-        && matches!(req.query.get("rollback"), None | Some("" | "none"))
+    service.spec.is_workload() && matches!(req.query.get("rollback"), None | Some("" | "none"))
 }
 
 /// Returns the warnings from resolving the tags of a spec's images.

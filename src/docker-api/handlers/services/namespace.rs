@@ -31,8 +31,9 @@ pub(super) fn generated_name(
     };
     let name = qualify(namespace, &names::generated(bits));
     // The first word of a generated name can be the name of a namespace.
-    Ok(match state.namespace_of(&name) == namespace {
-        true => name,
-        false => name.replace('_', "-"),
+    Ok(if state.namespace_of(&name) == namespace {
+        name
+    } else {
+        name.replace('_', "-")
     })
 }

@@ -32,7 +32,8 @@ pub(super) fn update(
     version: u64,
     body: &[u8],
 ) -> Result<Op, ApiError> {
-    let (id, stored) = (service.id, &*service.spec);
+    let id = service.id;
+    let stored = &*service.spec;
     let (sent, extension) = decode(body)?;
     let mut spec = ServiceSpec {
         mode: sent.mode.clone(),
@@ -60,9 +61,10 @@ pub(super) fn update(
         login: None,
     };
     state.check_ownership(&op)?;
-    match problems.is_empty() {
-        true => Ok(op),
-        false => Err(ApiError::invalid("service", problems)),
+    if problems.is_empty() {
+        Ok(op)
+    } else {
+        Err(ApiError::invalid("service", problems))
     }
 }
 
@@ -84,10 +86,8 @@ fn has_same_settings(stored: &ServiceSpec, mut sent: ServiceSpec) -> bool {
     sent.mode.clone_from(&stored.mode);
     sent.task_template.force_update = stored.task_template.force_update;
     // Clients add the tag `latest` and a digest.
-    let (old, new) = (
-        &stored.task_template.container_spec.image,
-        &mut sent.task_template.container_spec.image,
-    );
+    let old = &stored.task_template.container_spec.image;
+    let new = &mut sent.task_template.container_spec.image;
     let digest = |reference: &str| reference.split_once('@').map(|it| it.1.to_owned());
     if image::familiar(old) == image::familiar(new)
         && digest(old).is_none_or(|it| Some(it) == digest(new))
@@ -138,10 +138,8 @@ mod tests {
 
     /// Sends what an older Docker client reads back, with one value replaced.
     fn send(pointer: &str, value: Value) -> Option<Op> {
-        let (id, spec) = (
-            ServiceId::from_bits(1),
-            serde_json::from_value(stored()).unwrap(),
-        );
+        let id = ServiceId::from_bits(1);
+        let spec = serde_json::from_value(stored()).unwrap();
         let effects = vec![Op::CreateService {
             id,
             spec,

@@ -60,7 +60,8 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest) -> HandlerResult {
     rotation_request.keep = req.query.strict_flag("abortRootRotation")?;
     rotation_request.is_emergency = req.query.strict_flag("emergencyRootRotation")?;
     let is_emergency = rotation_request.is_emergency;
-    let (mut root, mut is_locked) = (None, false);
+    let mut root = None;
+    let mut is_locked = false;
     if let Some(cluster) = api.read().await?.cluster() {
         root = rotation_request.change(cluster, spec.ca_config.force_rotate)?;
         is_locked = cluster.unlock_key.is_some();

@@ -12,7 +12,8 @@ use crate::http::reply;
 use crate::{HandlerResult, admit};
 
 pub(crate) async fn force_new_cluster(api: &Api, request: InitRequest) -> HandlerResult {
-    let (spec, availability) = (request.spec.clone(), request.availability);
+    let spec = request.spec.clone();
+    let availability = request.availability;
     let node = api.control.init(request).await?;
     // The recovery itself is not a write to the Raft log, so the request has no operation ID yet.
     // Create one for the writes that follow.
@@ -59,7 +60,8 @@ async fn apply(
         let node = state.find_node(&node.to_string())?;
         let mut spec = node.spec.clone();
         spec.availability = availability;
-        let (id, version) = (node.id, node.meta.version);
+        let id = node.id;
+        let version = node.meta.version;
         api.propose(Op::UpdateNode {
             id,
             version,

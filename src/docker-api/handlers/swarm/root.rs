@@ -59,10 +59,10 @@ impl RotationRequest {
         let now = SystemTime::now();
         let present = Ca::from_pem(&cluster.authority.root_pem, &cluster.authority.key_pem)
             .map_err(|error| failed(&in_words(&error)))?;
-        let next = match ours {
-            true => Ca::create(&cluster.id.to_string(), now)
-                .map_err(|error| failed(&in_words(&error)))?,
-            false => self.given()?,
+        let next = if ours {
+            Ca::create(&cluster.id.to_string(), now).map_err(|error| failed(&in_words(&error)))?
+        } else {
+            self.given()?
         };
         if next.digest() == present.digest() {
             // Docker's clients abort a rotation by sending the current root.

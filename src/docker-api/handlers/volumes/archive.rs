@@ -117,7 +117,9 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
 
 pub(crate) async fn restore(api: &Api, request: Request<Upload>, name: &str) -> HandlerResult {
     let query = Query::parse(request.uri().query());
-    let (api, name, mut body) = (api.clone(), name.to_owned(), request.into_body());
+    let api = api.clone();
+    let name = name.to_owned();
+    let mut body = request.into_body();
     let (done, result) = oneshot::channel();
     tokio::spawn(async move {
         let _ = done.send(restore_from(&api, &name, &query, &mut body).await);
@@ -133,7 +135,8 @@ async fn restore_from(
     query: &Query,
     body: &mut Upload,
 ) -> Result<VolumeRestored, ApiError> {
-    let (stop, force) = (query.strict_flag("stop")?, query.strict_flag("force")?);
+    let stop = query.strict_flag("stop")?;
+    let force = query.strict_flag("force")?;
     let state = api.read().await?;
     let only_node = state.nodes().next().filter(|_| state.nodes().count() == 1);
     let node = locate(&state, name, query)?.or(only_node.map(|node| node.id));
@@ -150,7 +153,8 @@ async fn restore_from(
     // Wait for the node to release the volume, which it does after deleting the previous files. The
     // outcome of that cleanup does not affect the result.
     let _ = job.receive().await;
-    let (state, hostname) = (api.control.local_state(), job.hostname);
+    let state = api.control.local_state();
+    let hostname = job.hostname;
     let elsewhere = state.volume_node(name).filter(|bound| *bound != node);
     let warning = elsewhere.map(|bound| {
         format!(
@@ -262,7 +266,8 @@ impl Job {
     }
 
     async fn begin_backup(&mut self, quiesce: Quiesce) -> Result<Vec<String>, ApiError> {
-        let (volume, node) = (self.name.clone(), self.node);
+        let volume = self.name.clone();
+        let node = self.node;
         self.send(&ArchiveMessage::Backup { volume, quiesce })
             .await?;
         let running = self.ready().await?;
@@ -295,7 +300,8 @@ impl Job {
         force: bool,
         body: &mut Upload,
     ) -> Result<(), ApiError> {
-        let (volume, node) = (self.name.clone(), self.node);
+        let volume = self.name.clone();
+        let node = self.node;
         self.send(&ArchiveMessage::Restore {
             volume,
             stop,
@@ -396,12 +402,12 @@ impl Job {
                 deleted => deleted?,
             }
         }
-        let (mut states, name, node) = (self.api.control.watch_state(), &self.name, self.node);
+        let mut states = self.api.control.watch_state();
+        let name = &self.name;
+        let node = self.node;
         let stopped = states.wait_for(|state| {
             state.volume_tasks(name).all(|(task, _)| {
-                let is_pod = state
-                    .spec_of(task)
-                    .is_some_and(|it| it.workload().is_some());
+                let is_pod = state.spec_of(task).is_some_and(|it| it.is_workload());
                 let is_successor = is_pod && !pods.contains(&task.id);
                 task.node != Some(node) || task.has_ended() || is_successor
             })
@@ -476,7 +482,7 @@ fn services_to_stop(
                 service.name()
             )));
         }
-        if !is_job && !service.stopped && service.spec.workload().is_none() {
+        if !is_job && !service.stopped && !service.spec.is_workload() {
             services.push((service.id, service.name().to_owned()));
         }
     }
@@ -487,7 +493,7 @@ fn services_to_stop(
 fn pods_to_delete(state: &State, name: &str, node: NodeId) -> Result<Vec<TaskId>, ApiError> {
     let mut pods = Vec::new();
     for (task, _) in state.volume_tasks(name) {
-        let spec = state.spec_of(task).filter(|it| it.workload().is_some());
+        let spec = state.spec_of(task).filter(|it| it.is_workload());
         let Some(spec) = spec.filter(|_| task.node == Some(node) && !task.has_ended()) else {
             continue;
         };

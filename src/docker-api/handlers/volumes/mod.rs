@@ -55,9 +55,10 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
                 volume.services.iter().any(|it| it == service)
             })
     });
-    let errors = match req.query.strict_flag("size")? {
-        true => add_sizes(api, &state, &mut volumes).await,
-        false => Vec::new(),
+    let errors = if req.query.strict_flag("size")? {
+        add_sizes(api, &state, &mut volumes).await
+    } else {
+        Vec::new()
     };
     compute::in_place(|| reply::ok(&VolumeList { volumes, errors }))
 }
@@ -88,9 +89,10 @@ async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<Node
         .filter_map(|id| state.node(id).cloned())
         .collect();
     let queries = futures::stream::iter(nodes).map(|node| async move {
-        let held = match !node.responds() {
-            true => Err("the node does not respond".to_owned()),
-            false => api.control.volumes_of(node.id).await,
+        let held = if !node.responds() {
+            Err("the node does not respond".to_owned())
+        } else {
+            api.control.volumes_of(node.id).await
         };
         (node, held)
     });
@@ -108,8 +110,9 @@ async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<Node
             let copy =
                 volume.and_then(|it| it.copies.iter_mut().find(|copy| copy.node_id == node.id));
             if let Some(copy) = copy {
-                (copy.size, copy.mountpoint, copy.labels) =
-                    (held.size, held.mountpoint, held.labels);
+                copy.size = held.size;
+                copy.mountpoint = held.mountpoint;
+                copy.labels = held.labels;
             }
         }
     }
@@ -195,7 +198,8 @@ fn check_binding(state: &State, name: &str, node: NodeId, force: bool) -> Result
     match data.filter(|data| *data != node && !copies.contains(&node) && !force) {
         None => Ok(()),
         Some(data) => {
-            let (target, data) = (state.volume_host(name, node), state.volume_host(name, data));
+            let target = state.volume_host(name, node);
+            let data = state.volume_host(name, data);
             let problem = format!(
                 "node {target} has no copy of it, and its data is on node {data}. Run `swarmr volume move {name} \
                  {target}`, or give --force to start on an empty volume"

@@ -45,7 +45,8 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
     };
     // This lists the same volumes as the engine's prune considers: local ones without mount options.
     let usage = api.engine.disk_usage().await?;
-    let (mut deleted, mut reclaimed) = (Vec::new(), 0_u64);
+    let mut deleted = Vec::new();
+    let mut reclaimed = 0_u64;
     for volume in usage["Volumes"].as_array().into_iter().flatten() {
         let name = volume["Name"].as_str().unwrap_or_default();
         if !(includes_named || is_anonymous(name)) || !is_selected(volume, &filters) {

@@ -207,7 +207,9 @@ impl Activity {
     }
 
     fn enter(&mut self, phase: Phase) {
-        (self.phase, self.since, self.awaits_body) = (phase, Instant::now(), false);
+        self.phase = phase;
+        self.since = Instant::now();
+        self.awaits_body = false;
     }
 }
 

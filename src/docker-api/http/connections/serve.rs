@@ -93,7 +93,8 @@ impl Slot {
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return response;
         }
-        let (slot, error) = (self, None);
+        let slot = self;
+        let error = None;
         response.map(|body| TrackedBody { body, slot, error }.boxed_unsync())
     }
 }

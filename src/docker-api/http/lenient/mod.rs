@@ -179,7 +179,8 @@ mod tests {
                 with("Protocol"),
                 with("PublishMode")
             );
-            let (condition, mode) = (with("Condition"), with("Mode"));
+            let condition = with("Condition");
+            let mode = with("Mode");
             let body = format!(
                 r#"{{"UpdateConfig":{update},"RollbackConfig":{update},"EndpointSpec":{{{mode}"Ports":[{port}]}},
                 "TaskTemplate":{{"RestartPolicy":{{{condition}"Delay":1}}}},"Labels":{{"Order":""}}}}"#

@@ -93,7 +93,8 @@ impl TlsConnection {
         handler: impl FnOnce(Request<Incoming>) -> F + Clone + Send + 'static,
     ) {
         let limits = (IDLE_DEADLINE, shutdown);
-        let (slot, stream) = (self.slot, self.stream);
+        let slot = self.slot;
+        let stream = self.stream;
         slot.serve_connection(stream, limits, refuse, handler).await;
     }
 }
@@ -127,9 +128,9 @@ impl ListenerConfig {
             authority.map_err(io::Error::other)?,
             &self.cluster.to_string(),
             names,
-            self.former.as_ref().map(|former| Predecessor {
-                root_pem: &former.root_pem,
-                cross_signed_pem: &former.cross_signed_pem,
+            self.former.as_ref().map(|previous| Predecessor {
+                root_pem: &previous.root_pem,
+                cross_signed_pem: &previous.cross_signed_pem,
             }),
         )?;
         let address = SocketAddr::new(self.ip, port);
@@ -274,12 +275,15 @@ impl Listener {
         if certificate.is_none() && !self.front_end.admits_without_certificate(from) {
             return;
         }
-        let (revoked, over) = (CancellationToken::new(), CancellationToken::new());
+        let revoked = CancellationToken::new();
+        let over = CancellationToken::new();
         let known = client.as_ref().map(|client| client.id);
         let pool = client.and_then(|client| self.known.get(&client.role));
         let owner = known.map_or(Owner::Address(from.ip()), Owner::Client);
         let slot = pool.unwrap_or(&self.unknown).admit(owner);
-        let (listener, ended, cut) = (self.clone(), over.clone(), revoked.clone());
+        let listener = self.clone();
+        let ended = over.clone();
+        let cut = revoked.clone();
         self.tasks.spawn(async move {
             let stopped = async {
                 listener.stop.cancelled().await;

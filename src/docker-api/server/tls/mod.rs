@@ -43,9 +43,10 @@ impl TlsFrontEnd for Server {
     }
 
     async fn serve(self: Arc<Self>, connection: TlsConnection) {
-        let idle = match connection.is_known {
-            true => super::IDLE_DEADLINE,
-            false => STRANGER_DEADLINE,
+        let idle = if connection.is_known {
+            super::IDLE_DEADLINE
+        } else {
+            STRANGER_DEADLINE
         };
         let source = RequestSource::Remote(Peer {
             id: connection.certificate,

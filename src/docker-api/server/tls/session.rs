@@ -35,7 +35,7 @@ pub(crate) async fn answer(api: &Server, peer: Peer, request: Request<Upload>) -
         ui::check_sender(api, request.method(), request.headers())?;
     }
     if ui::is_for_page(request.uri().path()) {
-        let came = RequestOrigin::from_elsewhere(from, client);
+        let came = RequestOrigin::remote(from, client);
         return ui::answer(api, came, request).await;
     }
     let Some(id) = peer.id else {
@@ -95,7 +95,9 @@ struct Record {
 
 impl Drop for Record {
     fn drop(&mut self) {
-        let (client, role, from) = (&self.client.name, self.client.role, self.from);
+        let client = &self.client.name;
+        let role = self.client.role;
+        let from = self.from;
         match self.status {
             Some(StatusCode::FORBIDDEN) => {
                 tracing::warn!(target: AUDIT, client, %role, %from, "refused");

@@ -30,9 +30,10 @@ impl Revocable {
     }
 
     fn check(&self) -> io::Result<()> {
-        match self.revoked.is_cancelled() {
-            true => Err(io::ErrorKind::ConnectionAborted.into()),
-            false => Ok(()),
+        if self.revoked.is_cancelled() {
+            Err(io::ErrorKind::ConnectionAborted.into())
+        } else {
+            Ok(())
         }
     }
 }

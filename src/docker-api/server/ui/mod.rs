@@ -89,7 +89,7 @@ pub struct RequestOrigin {
 
 impl RequestOrigin {
     /// A connection over TLS, with or without a client certificate.
-    pub(crate) const fn from_elsewhere(from: IpAddr, client: Option<Arc<Client>>) -> Self {
+    pub(crate) const fn remote(from: IpAddr, client: Option<Arc<Client>>) -> Self {
         Self {
             from,
             is_secure: true,
@@ -191,9 +191,10 @@ pub(crate) async fn answer(
         api.identity_state().await;
     }
     let is_known = api.front.knows(&visit);
-    let most = match is_known {
-        true => request::MAX_BYTES,
-        false => MAX_STRANGERS_BYTES,
+    let most = if is_known {
+        request::MAX_BYTES
+    } else {
+        MAX_STRANGERS_BYTES
     };
     let form = match request::read_within(request::DEADLINE, body, most).await {
         Err(error) if is_known => return Err(error),

@@ -127,8 +127,8 @@ mod tests {
                 is_foreign,
                 "{method} {origin:?} {site:?}"
             );
-            let is_told = origin.is_some() || site.is_some();
-            assert_eq!(is_from_browser(&headers), is_told);
+            let has_browser_header = origin.is_some() || site.is_some();
+            assert_eq!(is_from_browser(&headers), has_browser_header);
         }
     }
 }

@@ -75,9 +75,12 @@ impl SessionWatch {
             return response;
         }
         response.map(|body| {
-            let frames = BodyStream::new(body).map(move |frame| match self.is_revoked() {
-                true => Err("the user's session has ended".into()),
-                false => frame,
+            let frames = BodyStream::new(body).map(move |frame| {
+                if self.is_revoked() {
+                    Err("the user's session has ended".into())
+                } else {
+                    frame
+                }
             });
             StreamBody::new(frames).boxed_unsync()
         })
@@ -100,7 +103,8 @@ impl UiRequest {
 
     /// Returns API access for the user of a session, with the user's current role.
     pub fn as_user(&self, session: &str) -> Option<InProcessClient> {
-        let (user, from) = (self.session.user(session)?, self.came.from);
+        let user = self.session.user(session)?;
+        let from = self.came.from;
         let granted = &self.session.granted;
         granted.get_or_init(|| (session.to_owned(), user.clone()));
         Some(self.insider(Caller::User { user, from }))

@@ -9,14 +9,16 @@ use crate::pods::link::{Link, QUEUE, in_channel};
 /// Returns when the pod has closed all connections, or the client has left.
 pub(super) async fn serve(link: Link, ports: Vec<u16>, connect: Connect) {
     let Link { mut input, output } = link;
-    let (mut queues, mut connections) = (Vec::new(), Vec::new());
+    let mut queues = Vec::new();
+    let mut connections = Vec::new();
     for (port, channel) in ports.into_iter().zip((0..=u8::MAX).step_by(2)) {
         // Both channels begin with the port's number.
         for channel in [channel, channel + 1] {
             drop(output.send(in_channel(channel, &port.to_le_bytes())).await);
         }
         let (queue, queued) = mpsc::channel(QUEUE);
-        let (connecting, output) = (connect(port), output.clone());
+        let connecting = connect(port);
+        let output = output.clone();
         queues.push(queue);
         connections.push(async move {
             let wrap = move |data: &[u8]| in_channel(channel, data);

@@ -77,11 +77,9 @@ impl Decoder {
         let Some(mut header) = self.pending.get(..8) else {
             return Ok(None);
         };
-        let (first, flags, length) = (
-            header.get_u32(),
-            header.get_u8(),
-            header.get_uint(3) as usize,
-        );
+        let first = header.get_u32();
+        let flags = header.get_u8();
+        let length = header.get_uint(3) as usize;
         if first <= STREAM_BITS {
             self.pending.advance(8);
             self.data = Some((first, length, flags & FIN != 0));
@@ -137,7 +135,8 @@ impl Decoder {
 
     fn headers(&mut self, compressed: &[u8]) -> Result<BTreeMap<String, String>, ProtocolError> {
         let block = self.inflate(compressed)?;
-        let (mut rest, mut headers) = (&block[..], BTreeMap::new());
+        let mut rest = &block[..];
+        let mut headers = BTreeMap::new();
         for _ in 0..number(&mut rest)? {
             let name = text(&mut rest)?.to_ascii_lowercase();
             headers.insert(name, text(&mut rest)?);
@@ -165,9 +164,10 @@ impl Decoder {
         let mut block = Vec::with_capacity(CONTROL_BYTES_MAX);
         let inflated = inflater.decompress_vec(compressed, &mut block, FlushDecompress::Sync);
         inflated.map_err(|_| CORRUPT)?;
-        match block.len() < CONTROL_BYTES_MAX {
-            true => Ok(block),
-            false => Err(ProtocolError("its headers are too long")),
+        if block.len() < CONTROL_BYTES_MAX {
+            Ok(block)
+        } else {
+            Err(ProtocolError("its headers are too long"))
         }
     }
 }

@@ -39,9 +39,11 @@ pub(crate) async fn port_forward(
 ) -> Result<Response, Status> {
     let requested = requested_ports(&Query::parse(request.uri().query()))?;
     pod.require_node()?;
-    let (ports, name) = (Ports::new(&pod, true), pod.name.clone());
+    let ports = Ports::new(&pod, true);
+    let name = pod.name.clone();
     let connect: Connect = Box::new(move |port| {
-        let (ports, name) = (ports.clone(), name.clone());
+        let ports = ports.clone();
+        let name = name.clone();
         let connecting = async move {
             match ports.connect(port).await {
                 Ok(stream) => Ok(Box::new(stream) as Pipe),

@@ -180,7 +180,9 @@ async fn each_port_has_a_channel_for_its_data_and_one_for_its_error() {
 proptest! {
     #[test]
     fn data_is_the_same_however_the_bytes_are_split(size in 1_usize..150) {
-        let (mut decoder, mut text, mut ends) = (Decoder::new(), Vec::new(), Vec::new());
+        let mut decoder = Decoder::new();
+        let mut text = Vec::new();
+        let mut ends = Vec::new();
         for piece in recorded().chunks(size) {
             decoder.add(piece);
             while let Some(frame) = decoder.next_frame().unwrap() {

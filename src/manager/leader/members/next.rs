@@ -93,9 +93,9 @@ pub(super) fn decide(state: &State, voters: &[Member], me: NodeId) -> Next {
         // Two kinds of manager are not added yet. One whose release is too old would soon diverge
         // from the others. One that has not been notified of a recovery still votes in the old Raft
         // group, which may be a healthy cluster.
-        let mut former = cluster.former_managers.iter();
+        let mut previous = cluster.former_managers.iter();
         let can_follow =
-            node.description.level() >= state.level() && !former.any(|it| it.node == node.id);
+            node.description.level() >= state.level() && !previous.any(|it| it.node == node.id);
         if is_wanted && can_follow && node.status.state == NodeState::Ready {
             return Next::Add {
                 node: node.id,

@@ -127,9 +127,10 @@ impl Planner {
                 }
             }
         };
-        self.futile_plans = match plan.changes.is_empty() {
-            true => 0,
-            false => self.futile_plans + 1,
+        self.futile_plans = if plan.changes.is_empty() {
+            0
+        } else {
+            self.futile_plans + 1
         };
         self.pending = plan.changes.into_iter().take(CHANGES_PER_PLAN).collect();
     }

@@ -39,7 +39,8 @@ impl Cluster {
             }),
             ..ServiceSpec::default()
         };
-        let (id, login) = (ServiceId::from_bits(id), None);
+        let id = ServiceId::from_bits(id);
+        let login = None;
         let op = match self.state.service(id) {
             Some(service) => Op::UpdateService {
                 id,

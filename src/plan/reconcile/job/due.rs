@@ -88,7 +88,8 @@ impl Due {
             .take_while(|time| *time <= now)
             .take(MISSED_MAX)
             .collect();
-        let (first, counted) = (*times.first()?, *times.last()?);
+        let first = *times.first()?;
+        let counted = *times.last()?;
         let last = clock.last_between(counted, now).unwrap_or(counted);
         let in_time = now - last <= schedule.missed_window();
         let mut late = &times[..];

@@ -15,8 +15,7 @@ pub(crate) fn prune(reconciler: &mut ServiceReconciler<'_>) {
         .state
         .cluster()
         .and_then(|cluster| cluster.spec.task_history_limit())
-        // The pods of a Kubernetes Job last as long as the Job.
-        .filter(|_| reconciler.workload().is_none())
+        .filter(|_| !reconciler.semantics().keeps_all_job_tasks)
         .unwrap_or(usize::MAX);
     let standing = job.standing_run().map(|run| run.number);
     let kept: BTreeSet<u64> = job

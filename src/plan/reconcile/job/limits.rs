@@ -7,7 +7,8 @@ use crate::reconcile::reconciler::ServiceReconciler;
 
 /// Returns the end of a run that has exceeded one of its limits.
 pub(super) fn exceeded(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> Option<End> {
-    let (service, now) = (reconciler.service, reconciler.now);
+    let service = reconciler.service;
+    let now = reconciler.now;
     let spec = service.spec_at(run.spec_version).unwrap_or(&service.spec);
     let limits = spec.workload()?.job?;
     let tasks = || {

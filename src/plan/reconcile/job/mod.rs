@@ -30,7 +30,7 @@ fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTr
     let mut runs: Vec<Run> = job.live_runs().cloned().collect();
     // A job without a schedule also reconciles its newest run after it has ended, because that run
     // is reopened when there is more work.
-    let reopens = reconciler.workload().is_none();
+    let reopens = reconciler.semantics().reopens_finished_jobs;
     runs.extend(
         job.standing_run()
             .filter(|run| reopens && run.end.is_some())
@@ -59,8 +59,7 @@ fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTr
 /// Stops the remaining tasks of runs that a newer run has replaced.
 fn stop_ended_runs(reconciler: &mut ServiceReconciler<'_>) {
     let Some(job) = &reconciler.job else { return };
-    // A Kubernetes Job stays finished.
-    let is_final = reconciler.workload().is_some();
+    let is_final = !reconciler.semantics().reopens_finished_jobs;
     let standing = job
         .standing_run()
         .filter(|_| !is_final)

@@ -52,7 +52,8 @@ pub(super) fn settle(
 ) -> Option<End> {
     let (slots, left) = match &reconciler.service.spec.mode {
         Mode::ReplicatedJob(job) => {
-            let (most, total) = (job.max_concurrent(), job.total_completions());
+            let most = job.max_concurrent();
+            let total = job.total_completions();
             let slots = slots_below(reconciler, run, total);
             let counts = repair_slots(reconciler, &slots);
             drain::step_job(reconciler, capacity, &slots);
@@ -118,7 +119,9 @@ fn slots_below(reconciler: &mut ServiceReconciler<'_>, run: &Run, total: u64) ->
 fn nodes(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> {
     let spec = reconciler.service.spec_at(run.spec_version);
     let needs = Requirements::of(reconciler.state, spec.unwrap_or(&reconciler.service.spec));
-    let (state, service, now) = (reconciler.state, reconciler.service, reconciler.now);
+    let state = reconciler.state;
+    let service = reconciler.service;
+    let now = reconciler.now;
     let qualifies = |node: &Node| {
         node.keeps_tasks(now)
             && !node.is_draining(now)

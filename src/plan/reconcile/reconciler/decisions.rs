@@ -104,9 +104,10 @@ impl ServiceReconciler<'_> {
             return;
         };
         let demand = self.demands.of(task.spec_version);
-        let claims = match demand.request.is_empty() {
-            true => None,
-            false => demand.claims_on(self.state, node, capacity.usage(node)),
+        let claims = if demand.request.is_empty() {
+            None
+        } else {
+            demand.claims_on(self.state, node, capacity.usage(node))
         };
         task.node = Some(node);
         task.reserved = demand.reserved.clone();

@@ -207,9 +207,10 @@ impl<'a> ServiceReconciler<'a> {
             // A job never repeats a completed task.
             policy.condition = Some(RestartCondition::OnFailure);
         }
-        if spec.mode.is_job() && spec.workload().is_some() {
+        if spec.mode.is_job() && spec.semantics().limits_attempts_per_run {
             // Only the limits of the whole run end its attempts.
-            (policy.condition, policy.max_attempts) = (Some(RestartCondition::OnFailure), None);
+            policy.condition = Some(RestartCondition::OnFailure);
+            policy.max_attempts = None;
         }
         policy
     }

@@ -43,9 +43,10 @@ pub(crate) fn count_overdue(
             reconciler.wake(ends_at);
         } else if record.overdue.insert(slot) {
             record.failures += 1;
-            let missed = match flight::is_unready(&task) {
-                true => "was not ready for",
-                false => "did not run within",
+            let missed = if flight::is_unready(&task) {
+                "was not ready for"
+            } else {
+                "did not run within"
             };
             let because = format!(
                 "because task {} {missed} {allowed}: {}",
@@ -82,7 +83,8 @@ pub(crate) fn begin_if_overdue(reconciler: &mut ServiceReconciler<'_>) -> bool {
         reconciler.wake(since + allowed);
         return false;
     }
-    let (state, target) = (RolloutState::Updating, service.spec_version);
+    let state = RolloutState::Updating;
+    let target = service.spec_version;
     reconciler.rollout = Some(Rollout {
         slots: service.spec.replicas().unwrap_or(0),
         ..Rollout::started(state, target, created_at, "start in progress")
@@ -101,9 +103,10 @@ fn has_been_ready(task: &Task) -> bool {
 /// Returns the time by which a task must be running. For a task from an earlier rollout, the
 /// deadline restarts with the current one.
 fn ends_at(task: &Task, rollout: &Rollout, allowed: Nanos) -> Timestamp {
-    let since = match flight::is_unready(task) {
-        true => task.status.applied_at,
-        false => flight::taken_at(task),
+    let since = if flight::is_unready(task) {
+        task.status.applied_at
+    } else {
+        flight::taken_at(task)
     };
     let since = since
         .max(rollout.started_at)

@@ -69,7 +69,8 @@ pub(crate) fn step(
     }
     let policy = update::policy(reconciler);
     let mut flight = flight(reconciler, slots, &policy);
-    let (mut budget, mut best_nodes) = (Budget::of(reconciler), BestNodes::default());
+    let mut budget = Budget::of(reconciler);
+    let mut best_nodes = BestNodes::default();
     for task in leaving {
         let limits = (&mut flight, &mut budget);
         let left = leave(
@@ -246,7 +247,7 @@ pub(crate) fn move_to(
         taken_at: None,
         restarts: old.restarts.clone(),
     };
-    replace_on(reconciler, capacity, (old, old_desired), new, node);
+    replace_on(reconciler, capacity, old, old_desired, new, node);
 }
 
 /// Replaces a task and assigns its successor to `node`. If the quota has no room for both, the
@@ -254,7 +255,8 @@ pub(crate) fn move_to(
 fn replace_on(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
-    (old, old_desired): (&Task, DesiredState),
+    old: &Task,
+    old_desired: DesiredState,
     new: Successor,
     node: NodeId,
 ) {
@@ -276,7 +278,8 @@ fn leave_at_once(
     replace_on(
         reconciler,
         capacity,
-        (task, DesiredState::Shutdown),
+        task,
+        DesiredState::Shutdown,
         new,
         node,
     );

@@ -39,7 +39,7 @@ pub(crate) fn count_failures(reconciler: &mut ServiceReconciler<'_>) -> FailureO
         return FailureOutcome::Continue;
     };
     let policy = update::policy(reconciler);
-    if reconciler.workload().is_some() {
+    if !reconciler.semantics().applies_failure_policy {
         // Kubernetes only reports a missed deadline, and only until the slot has recovered or is gone.
         let is_stuck = |slot: &Slot| {
             let wanted = reconciler.wanted(*slot);
@@ -97,7 +97,8 @@ fn act(
     policy: &UpdatePolicy,
     reason: Reason,
 ) -> FailureOutcome {
-    let (because, noun) = (reason.because, rollout.noun());
+    let because = reason.because;
+    let noun = rollout.noun();
     // A restart cannot be rolled back, because the spec has not changed.
     let updating = rollout.state == RolloutState::Updating && !rollout.restart;
     match policy.failure_action {

@@ -119,7 +119,7 @@ pub(crate) fn has_lost_readiness(reconciler: &ServiceReconciler<'_>, task: &Task
 /// Docker's, it also waits for later attempts.
 pub(crate) fn is_awaited(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     let rollout = reconciler.rollout.as_ref().filter(|it| it.is_unfinished());
-    reconciler.workload().is_some()
+    !reconciler.semantics().applies_failure_policy
         && rollout.is_some_and(|it| task.meta.created_at > it.started_at)
         && !reconciler.is_available(task)
 }
@@ -133,7 +133,7 @@ pub(crate) fn taken_at(task: &Task) -> Timestamp {
 /// Returns whether a slot missed the progress deadline and is no longer waited for. A Kubernetes
 /// workload keeps waiting.
 pub(crate) fn is_overdue(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
-    reconciler.workload().is_none()
+    reconciler.semantics().applies_failure_policy
         && reconciler
             .rollout
             .as_ref()

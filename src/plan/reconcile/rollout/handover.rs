@@ -18,7 +18,7 @@ pub(crate) fn applies_to(reconciler: &ServiceReconciler<'_>, old: &Task) -> bool
     old.is_wanted()
         && old.status.state == TaskState::Running
         && !reconciler.is_lost(old)
-        && reconciler.workload().is_none()
+        && reconciler.semantics().prepares_successor
 }
 
 /// Returns the task that keeps running until `task` is prepared.

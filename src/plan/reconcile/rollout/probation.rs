@@ -29,7 +29,7 @@ pub(crate) fn required(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy
         && rollout.is_update()
         && rollout.failures == 0
         && policy.failure_action != FailureAction::Continue
-        && reconciler.workload().is_none();
+        && reconciler.semantics().applies_failure_policy;
     if !applies {
         return None;
     }

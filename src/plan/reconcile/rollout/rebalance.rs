@@ -174,10 +174,8 @@ impl<'a> Nodes<'a> {
             *counts.entry(node).or_default() += 1;
         }
         let spec = &reconciler.service.spec;
-        let (needs, levels) = (
-            Requirements::of(reconciler.state, spec),
-            crate::nodes::spread::levels(spec),
-        );
+        let needs = Requirements::of(reconciler.state, spec);
+        let levels = crate::nodes::spread::levels(spec);
         let affinity = Affinity::of(reconciler, capacity, spec);
         let networks = reconciler.state.networks_of(spec);
         let candidate = |node: &'a Arc<Node>| {
@@ -337,7 +335,8 @@ mod tests {
 
     #[test]
     fn branches_come_before_their_nodes() {
-        let (a, b): (&[&str], &[&str]) = (&["a"], &["b"]);
+        let a: &[&str] = &["a"];
+        let b: &[&str] = &["b"];
         // Zone b has only one node. It gets half of all tasks, and no later move undoes that.
         let (moves, even) = settle(candidates(&[(a, 4, true), (a, 4, true), (b, 0, true)]));
         assert_eq!((moves, even), (4, vec![2, 2, 4]));

@@ -75,13 +75,14 @@ impl Strategy {
                     slots.filter(|slot| is_wanted(reconciler, *slot)).count() as u64
                 });
                 let bounds = Bounds::of(limits, slots);
-                Self::Bounded(match spec.is_strict_single() {
-                    true => Bounds {
+                Self::Bounded(if spec.is_strict_single() {
+                    Bounds {
                         surge: 0,
                         unavailable: bounds.unavailable.max(1),
                         ..bounds
-                    },
-                    false => bounds,
+                    }
+                } else {
+                    bounds
                 })
             }
         }

@@ -61,7 +61,9 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     }
     let keeps_old = strategy.allows_no_downtime() && probation.is_some();
     policy.delay = probation::delay(reconciler, &policy);
-    let (mut dirty, mut closed, mut moving) = (Vec::new(), Vec::new(), 0);
+    let mut dirty = Vec::new();
+    let mut closed = Vec::new();
+    let mut moving = 0;
     let mut flight = InFlightSlots::new(strategy.in_flight_limit(&policy));
     for slot in reconciler.unsettled(slots) {
         match classify(reconciler, slot, &policy, keeps_old) {
@@ -164,7 +166,7 @@ fn show_dependency(reconciler: &mut ServiceReconciler<'_>, unmet: Option<&Unmet>
 /// Returns how long the settled slots are monitored. Only an update waits for its error rate.
 fn monitor_time(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy) -> Nanos {
     match &reconciler.rollout {
-        _ if reconciler.workload().is_some() => Nanos::ZERO,
+        _ if !reconciler.semantics().applies_failure_policy => Nanos::ZERO,
         Some(rollout) if rollout.is_update() => {
             probation::with_report_latency(reconciler.service.spec.update_monitor())
         }
@@ -259,7 +261,8 @@ fn take(
     pacer: &mut Pacer,
     remaining: &mut u64,
 ) {
-    let (stepped, order) = (*remaining < u64::MAX, pacer.order);
+    let stepped = *remaining < u64::MAX;
+    let order = pacer.order;
     pacer.sort(reconciler, &mut dirty, stepped);
     // Some of these slots are still in flight from an earlier rollout. They stay in flight and get
     // the new spec at once.
@@ -279,7 +282,7 @@ fn take(
         let free = old.node.is_none() && !old.in_rollout && !stepped;
         let free = free && (!is_stuck || old.waiting.is_some());
         // The successor of a deleted pod gets its chance to run, or a drain would spread a broken template.
-        let free = free && (reconciler.workload().is_none() || old.waiting.is_some());
+        let free = free && (!reconciler.semantics().successor_keeps_slot || old.waiting.is_some());
         let order = match *remaining {
             0 => None,
             _ if free => Some(order),

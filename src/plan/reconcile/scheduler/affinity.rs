@@ -245,7 +245,8 @@ fn theirs<'a>(
 
 /// Returns whether `other` is another service of the same namespace.
 fn is_neighbour(reconciler: &ServiceReconciler<'_>, other: &Service) -> bool {
-    let (state, service) = (reconciler.state, reconciler.service);
+    let state = reconciler.state;
+    let service = reconciler.service;
     other.id != service.id
         && (!state.has_namespaces()
             || state.namespace_of(other.name()) == state.namespace_of(service.name()))

@@ -116,10 +116,8 @@ fn place_on(
     node: NodeId,
 ) -> bool {
     let spec = reconciler.placing_spec_of(task);
-    let (needs, affinity) = (
-        Requirements::of(reconciler.state, spec),
-        Affinity::of(reconciler, capacity, spec),
-    );
+    let needs = Requirements::of(reconciler.state, spec);
+    let affinity = Affinity::of(reconciler, capacity, spec);
     let own = own_beside(reconciler, task, node);
     let rejection = match reconciler.state.node(node) {
         Some(node) => needs
@@ -269,7 +267,8 @@ pub(crate) fn tallies(
     reconciler: &ServiceReconciler<'_>,
     spec_version: u64,
 ) -> (ById<NodeId, Tally>, Vec<NodeId>) {
-    let (mut tallies, mut on) = (ById::<NodeId, Tally>::default(), Vec::new());
+    let mut tallies = ById::<NodeId, Tally>::default();
+    let mut on = Vec::new();
     for (task, before) in reconciler.tasks_before() {
         if let Some(node) = task.node {
             let new = || {
@@ -277,7 +276,7 @@ pub(crate) fn tallies(
                 Tally::default()
             };
             let tally = tallies.get_or_insert_with(node, new);
-            tally.count(reconciler, (task, before), spec_version);
+            tally.count(reconciler, task, before, spec_version);
         }
     }
     (tallies, on)
@@ -332,7 +331,8 @@ impl Tally {
     fn count(
         &mut self,
         reconciler: &ServiceReconciler<'_>,
-        (task, before): (&Task, Option<&Arc<Task>>),
+        task: &Task,
+        before: Option<&Arc<Task>>,
         spec_version: u64,
     ) {
         self.counted += u64::from(is_counted(task, before));

@@ -135,7 +135,8 @@ fn best_selection<'v>(
     if quota::exceeded(reconciler, capacity, task.spec_version).is_some() {
         return None;
     }
-    let (state, spec) = (reconciler.state, reconciler.placing_spec_of(task));
+    let state = reconciler.state;
+    let spec = reconciler.placing_spec_of(task);
     let demand = reconciler.demand(task.spec_version);
     let filters = filters_for(reconciler, capacity, task);
     let avoided = match scope {
@@ -160,8 +161,8 @@ fn best_selection<'v>(
 /// Returns whether tasks of `spec` could not be placed or started without the tasks of `other`.
 fn needs(spec: &ServiceSpec, other: &Service) -> bool {
     spec.swarmr.as_ref().is_some_and(|extension| {
-        let (mut rules, mut dependencies) =
-            (extension.affinities.iter(), extension.depends_on.iter());
+        let mut rules = extension.affinities.iter();
+        let mut dependencies = extension.depends_on.iter();
         rules.any(|rule| rule.strength == Strength::Required && rule.selects(&other.spec.labels))
             || dependencies.any(|dependency| dependency.service == other.name())
     })

@@ -23,7 +23,8 @@ pub(crate) fn exceeded_without<'t>(
     version: u64,
     gone: impl IntoIterator<Item = &'t Task>,
 ) -> Option<Waiting> {
-    let (state, service) = (reconciler.state, reconciler.service);
+    let state = reconciler.state;
+    let service = reconciler.service;
     if !state.has_namespaces() {
         return None;
     }

@@ -39,7 +39,7 @@ pub(crate) fn fall_back(
     }
     let blocker = find_blocker(reconciler, task, |gone| {
         let mut nodes = gone.iter().filter_map(|other| other.node);
-        nodes.any(|node| fits_without(reconciler, capacity, (needs, affinity), gone, node))
+        nodes.any(|node| fits_without(reconciler, capacity, needs, affinity, gone, node))
             && is_within_quota(reconciler, capacity, task, gone)
     });
     let old = blocker.ok_or(waiting)?;
@@ -138,7 +138,8 @@ fn is_within_quota(
 fn fits_without(
     reconciler: &ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,
-    (needs, affinity): (&Requirements<'_>, &Affinity<'_>),
+    needs: &Requirements<'_>,
+    affinity: &Affinity<'_>,
     gone: &[Arc<Task>],
     at: NodeId,
 ) -> bool {

@@ -117,7 +117,8 @@ fn choose(
     filters: &Filters<'_>,
     task: &Task,
 ) -> Result<Option<NodeId>, Waiting> {
-    let (state, uses) = (reconciler.state, super::of(reconciler, task));
+    let state = reconciler.state;
+    let uses = super::of(reconciler, task);
     if let Some(required) = required(state, &uses)? {
         let node = filters
             .among(state, capacity, &required)
@@ -300,10 +301,8 @@ fn wait_for_predecessor(
         return None;
     }
     drop(slot);
-    let (needs, no_node) = (
-        (&filters.needs, &filters.affinity),
-        Waiting::NoSuitableNode(Vec::new()),
-    );
+    let needs = (&filters.needs, &filters.affinity);
+    let no_node = Waiting::NoSuitableNode(Vec::new());
     let outcome = surge::fall_back(reconciler, capacity, needs, task, no_node);
     matches!(outcome, Ok(_) | Err(Waiting::Predecessor(_))).then_some(outcome)
 }

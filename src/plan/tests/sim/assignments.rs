@@ -144,7 +144,8 @@ proptest! {
         }
 
         // The leader skips states when it is busy.
-        let (mut state, mut sessions) = (State::default(), Sessions::default());
+        let mut state = State::default();
+        let mut sessions = Sessions::default();
         for commands in world.log.chunks(stride) {
             for command in commands {
                 state.apply(state.index() + 1, command.clone());

@@ -66,7 +66,8 @@ proptest! {
         window_s in 20..80i64,
         phases in prop::collection::vec((0..2_500u32, 5..90i64, prop::bool::weighted(0.2)), 1..7),
     ) {
-        let (max, window) = (min + more, Nanos::from_secs(window_s));
+        let max = min + more;
+        let window = Nanos::from_secs(window_s);
         let settings = format!("min={min},max={max},requests=100/s,scale-down-after={window_s}s");
         let words = [("replicas", min.to_string()), ("autoscale", settings)];
         let words: Words = words.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();

@@ -18,7 +18,8 @@ impl World {
 
     /// Makes the leader's wall clock wrong by `error`, and lets the leader react.
     pub(crate) fn set_wall_clock(&mut self, error: Nanos) -> Reply {
-        let (wall, uptime) = (self.now + error, self.now - START);
+        let wall = self.now + error;
+        let uptime = self.now - START;
         let mut clock = SteadyClock::default();
         clock.set(self.now, uptime);
         let jump = clock.jump(&self.state, ClockReading { wall, uptime });

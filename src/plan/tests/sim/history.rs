@@ -327,7 +327,8 @@ impl World {
 
     pub(crate) fn limit_history(&mut self, limit: i64) {
         let cluster = self.state.cluster().expect("a cluster");
-        let (version, mut spec) = (cluster.meta.version, cluster.spec.clone());
+        let version = cluster.meta.version;
+        let mut spec = cluster.spec.clone();
         spec.orchestration.task_history_retention_limit = Some(limit);
         self.propose(Op::UpdateCluster {
             version,

@@ -11,7 +11,7 @@ use swarmr_state::{Job, Service, Task};
 use crate::world::World;
 
 /// How long a run waits at most for the tasks of those that it replaced.
-const PATIENCE: Nanos = Nanos::from_secs(60);
+const WAIT_LIMIT: Nanos = Nanos::from_secs(60);
 
 /// Tracks the runs of all jobs.
 #[derive(Debug, Default)]
@@ -90,7 +90,7 @@ impl Jobs {
             running.extend(task.slot.run().filter(|_| counts));
         }
         let newest = job.run(job.iteration);
-        let patient = newest.is_none_or(|run| world.now - run.started_at < PATIENCE);
+        let patient = newest.is_none_or(|run| world.now - run.started_at < WAIT_LIMIT);
         assert!(running.len() <= 1 || !patient, "runs {running:?} at once");
     }
 }

@@ -22,7 +22,8 @@ const CHANGES: usize = 60;
 impl World {
     pub(crate) fn want_managers(&mut self, managers: u8) -> Reply {
         let cluster = self.state.cluster().expect("a cluster");
-        let (version, mut spec) = (cluster.meta.version, cluster.spec.clone());
+        let version = cluster.meta.version;
+        let mut spec = cluster.spec.clone();
         spec.swarmr.get_or_insert_default().autopilot = Some(Autopilot {
             managers,
             replace_after: None,
@@ -38,7 +39,8 @@ impl World {
 
     /// Advances time and returns one line for each change of the managers.
     pub(crate) fn watch_managers(&mut self, length: Nanos) -> String {
-        let (end, mut told) = (self.now + length, String::new());
+        let end = self.now + length;
+        let mut told = String::new();
         loop {
             while let Some(line) = self.change_managers() {
                 told.push_str(&line);
@@ -53,7 +55,8 @@ impl World {
         }
         self.now = end;
         let names: Vec<String> = voters(self).map(|it| self.node_name(it.id)).collect();
-        let (at, names) = (clock(end), names.join(" "));
+        let at = clock(end);
+        let names = names.join(" ");
         let _ = writeln!(told, "{at:<5} {names}: {}", self.outlook());
         told
     }
@@ -79,7 +82,9 @@ impl World {
             matches!(reply, Reply::Written { .. }),
             "{reply:?}: {outlook:?}"
         );
-        let (at, name, why) = (clock(self.now), self.node_name(id), outlook.why);
+        let at = clock(self.now);
+        let name = self.node_name(id);
+        let why = outlook.why;
         Some(format!("{at:<5} {name} {role}: {why}\n"))
     }
 
@@ -229,7 +234,7 @@ fn happen(world: &mut World, event: Event) {
 }
 
 /// Asserts the properties of a cluster that has converged.
-fn judge(world: &World) {
+fn verify(world: &World) {
     let outlook = world.outlook();
     let count = voters(world).count();
     assert!(count % 2 == 1, "{count} managers: {outlook:?}");
@@ -316,7 +321,7 @@ proptest! {
         world.watch_managers(Nanos::from_secs(3_600));
         let rests = world.watch_managers(Nanos::from_secs(3_600));
         assert_eq!(rests.lines().count(), 1, "{rests}");
-        judge(&world);
+        verify(&world);
     }
 }
 

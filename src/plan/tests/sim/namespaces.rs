@@ -33,7 +33,8 @@ impl World {
 
     /// Shows what the namespaces with tasks occupy, and how many of their tasks have no node.
     pub(crate) fn shares(&self) -> String {
-        let (state, mut text) = (&self.state, String::new());
+        let state = &self.state;
+        let mut text = String::new();
         for name in state.namespaces().map(|it| it.spec.name.as_str()) {
             let used = state.namespace_usage(name);
             let waiting = state.unassigned();

@@ -128,7 +128,8 @@ impl World {
         let Some(found) = self.state.node(node) else {
             return Reply::Done;
         };
-        let (version, mut spec) = (found.meta.version, found.spec.clone());
+        let version = found.meta.version;
+        let mut spec = found.spec.clone();
         change(&mut spec);
         self.propose(Op::UpdateNode {
             id: node,

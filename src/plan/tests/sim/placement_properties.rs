@@ -77,7 +77,8 @@ fn by_label(world: &World, service: ServiceId, label: &str) -> BTreeMap<String, 
 }
 
 fn within_one(counts: impl Iterator<Item = usize> + Clone) -> bool {
-    let (most, least) = (counts.clone().max(), counts.min());
+    let most = counts.clone().max();
+    let least = counts.min();
     most.zip(least)
         .is_none_or(|(most, least)| most - least <= 1)
 }

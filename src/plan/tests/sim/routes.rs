@@ -37,7 +37,8 @@ fn check(world: &World, new_errors: u64, old_errors: u64) -> Option<Op> {
     let tasks = world.state.tasks_of(service.id);
     let counts = tasks.filter(|task| task.is_serving()).map(|task| {
         let is_new = task.spec_version == service.spec_version;
-        let (requests, errors) = (200, if is_new { new_errors } else { old_errors });
+        let requests = 200;
+        let errors = if is_new { new_errors } else { old_errors };
         (task.id, RequestCounts { requests, errors })
     });
     check_error_rate(&world.state, service.id, &counts.collect())

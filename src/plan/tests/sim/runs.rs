@@ -41,7 +41,8 @@ impl World {
             let line = match record {
                 Record::Run(run) => run_line(service, run),
                 Record::Omission(it) => {
-                    let (first, last) = (local(service, it.first), local(service, it.last));
+                    let first = local(service, it.first);
+                    let last = local(service, it.last);
                     let times = if it.count == 1 {
                         first
                     } else {

@@ -109,7 +109,8 @@ impl Script {
                     "2" => ClusterVersion::SECOND,
                     _ => ClusterVersion::NEWEST,
                 };
-                let (node, version) = (self.node(name), String::new());
+                let node = self.node(name);
+                let version = String::new();
                 self.world
                     .describe_node(node, |it| it.release = Some(Release { level, version }));
                 Reply::Done
@@ -418,7 +419,8 @@ impl Script {
 
     fn steer(&mut self, name: &str, steer: impl FnOnce(&Service) -> ServiceAction) -> Reply {
         let service = self.world.state.find_service(name).expect("the service");
-        let (id, steer) = (service.id, steer(service));
+        let id = service.id;
+        let steer = steer(service);
         self.world.propose(Op::SteerService { id, steer })
     }
 
@@ -432,7 +434,8 @@ impl Script {
     }
 
     fn watch(&mut self, name: &str, time: &str) -> String {
-        let (mut shown, mut last) = (String::new(), String::new());
+        let mut shown = String::new();
+        let mut last = String::new();
         self.world.advance(length(time), |world| {
             let line = world.slots_line(name);
             if line != last {

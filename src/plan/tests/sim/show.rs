@@ -15,7 +15,8 @@ use crate::world::{START, World};
 /// Time since the simulation began: `1:05`; where the script has set the clock, the time in UTC.
 pub(crate) fn clock(at: Timestamp) -> String {
     let millis = (at - START).0 / 1_000_000;
-    let (seconds, millis) = (millis / 1_000, millis % 1_000);
+    let seconds = millis / 1_000;
+    let millis = millis % 1_000;
     if seconds > 7 * 24 * 3600 {
         // The script has set the clock, so show the absolute time.
         return at.to_string()[..19].replace('T', " ");

@@ -86,7 +86,8 @@ impl World {
             loads: BTreeMap::new(),
         };
         let pool: Subnet = "10.0.0.0/8".parse().expect("a subnet");
-        let (id, ingress) = (world.id(), world.id());
+        let id = world.id();
+        let ingress = world.id();
         let mut first = world.node_to_add(&Machine::named("n1"));
         first.role = Role::Manager;
         let node = first.id;

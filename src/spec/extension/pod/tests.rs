@@ -151,11 +151,9 @@ fn a_task_reserves_the_peak_of_its_containers() {
 
 #[test]
 fn mounts_share_their_volumes() {
-    let (mut volumes, mut first, mut second) = (
-        Vec::new(),
-        ContainerOptions::default(),
-        ContainerOptions::default(),
-    );
+    let mut volumes = Vec::new();
+    let mut first = ContainerOptions::default();
+    let mut second = ContainerOptions::default();
     "a:/a"
         .parse::<ScratchMount>()
         .unwrap()

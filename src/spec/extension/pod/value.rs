@@ -87,11 +87,12 @@ impl ValueRef {
         ] {
             for (key, text) in entries {
                 let text = text.unwrap_or_default();
-                let value = match is_encoded {
-                    true => BASE64_STANDARD
+                let value = if is_encoded {
+                    BASE64_STANDARD
                         .decode(text.replace(['\r', '\n'], ""))
-                        .map_err(|_| corrupt())?,
-                    false => text.into_bytes(),
+                        .map_err(|_| corrupt())?
+                } else {
+                    text.into_bytes()
                 };
                 values.insert(key, value);
             }

@@ -232,7 +232,9 @@ impl FromStr for ConfigDirectory {
         let wrong = |allowed| ParseError::new("config directory", text, allowed);
         let mut fields = parse::fields(text)?.into_iter();
         let target = fields.next().unwrap_or_default();
-        let (mut files, mut mode, mut optional) = (Vec::<VolumeFile>::new(), None, false);
+        let mut files = Vec::<VolumeFile>::new();
+        let mut mode = None;
+        let mut optional = false;
         for field in fields {
             match parse::option(&field) {
                 (kind @ ("config" | "secret"), Some(source)) => {
@@ -265,9 +267,11 @@ impl FromStr for ConfigDirectory {
             return Err(wrong(SYNTAX));
         }
         for file in &mut files {
-            (file.mode, file.from.optional) = (mode, optional);
+            file.mode = mode;
+            file.from.optional = optional;
             if file.path.is_empty() {
-                let (key, name) = (&file.from.key, &file.from.name);
+                let key = &file.from.key;
+                let name = &file.from.name;
                 file.path = if key.is_empty() { name } else { key }.clone();
             }
         }

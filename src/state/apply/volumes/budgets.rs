@@ -34,7 +34,8 @@ impl State {
                 .filter(|task| self.is_serving(task) && !stopped.contains(&(service.id, task.id)))
                 .map(|task| task.slot)
                 .collect();
-            let (left, required) = (staying.len() as u64, budget.required(replicas));
+            let left = staying.len() as u64;
+            let required = budget.required(replicas);
             if left < required {
                 let problem = format!(
                     "the disruption budget of service {} requires {required} available tasks, and \

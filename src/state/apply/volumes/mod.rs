@@ -293,7 +293,8 @@ impl State {
     pub(super) fn track_node_volumes(&mut self, index: u64, id: NodeId, before: Option<&Node>) {
         let at = self.clock;
         let after = self.node(id).cloned();
-        let (old, new) = (listed(before), listed(after.as_deref()));
+        let old = listed(before);
+        let new = listed(after.as_deref());
         if old != new {
             self.index_copies(id, old, new);
         }
@@ -301,8 +302,8 @@ impl State {
             return;
         }
         if old != new {
-            let (old, new): (BTreeSet<_>, BTreeSet<_>) =
-                (old.iter().collect(), new.iter().collect());
+            let old: BTreeSet<_> = old.iter().collect();
+            let new: BTreeSet<_> = new.iter().collect();
             for added in new.difference(&old) {
                 self.copy_appeared(index, at, added, id);
             }

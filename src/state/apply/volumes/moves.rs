@@ -239,7 +239,8 @@ impl State {
             .iter()
             .filter_map(|id| Some(&self.task(*id)?.reserved))
             .collect();
-        let (usage, has) = (self.usage(target.id), &target.description);
+        let usage = self.usage(target.id);
+        let has = &target.description;
         let fits = |amount: fn(&Reserved) -> i64, used: i64, total: i64| {
             let needed = reserved
                 .iter()

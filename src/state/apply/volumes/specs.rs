@@ -94,10 +94,8 @@ impl State {
     }
 
     fn split(&self, spec: &ServiceSpec, one: (&str, NodeId), other: (&str, NodeId)) -> Rejected {
-        let (here, there) = (
-            self.volume_host(one.0, one.1),
-            self.volume_host(other.0, other.1),
-        );
+        let here = self.volume_host(one.0, one.1);
+        let there = self.volume_host(other.0, other.1);
         refused(
             one.0,
             format!(
@@ -163,7 +161,7 @@ impl State {
         index: u64,
         at: Timestamp,
         id: ServiceId,
-        former: Option<&ServiceSpec>,
+        previous: Option<&ServiceSpec>,
     ) {
         let Some(service) = self
             .service(id)
@@ -173,7 +171,7 @@ impl State {
             return;
         };
         let uses = self.slot_volumes(id, &service.spec).into_iter().flatten();
-        let before = former
+        let before = previous
             .into_iter()
             .flat_map(|it| self.slot_volumes(id, it))
             .flatten();
@@ -197,7 +195,7 @@ impl State {
                     });
                 }
                 Affinity::Bound(node) if self.is_only_reserved(name, node) => {
-                    self.reserve_elsewhere(index, at, name, node);
+                    self.reserve_on_other_node(index, at, name, node);
                 }
                 _ => {}
             }
@@ -207,7 +205,7 @@ impl State {
     /// Moves a reserved binding, whose volume has no data yet, to a node that suits all services
     /// that mount the volume. This is needed because a stack's services are created one by one, so
     /// a later service's constraints may exclude the node that was reserved for the first.
-    fn reserve_elsewhere(&mut self, index: u64, at: Timestamp, name: &str, reserved: NodeId) {
+    fn reserve_on_other_node(&mut self, index: u64, at: Timestamp, name: &str, reserved: NodeId) {
         let suits = |node: &Node| self.check_users_fit(name, node).is_ok();
         if self.node(reserved).is_some_and(|node| suits(node)) {
             return;

@@ -234,9 +234,9 @@ impl Rollout {
 
     /// Carries over the overdue slots of the previous rollout, so that they are updated like any
     /// other slot instead of counting as in flight.
-    pub fn follows(self, former: Option<&Self>) -> Self {
+    pub fn follows(self, previous: Option<&Self>) -> Self {
         Self {
-            overdue: former.map_or_else(BTreeSet::new, |former| former.overdue.clone()),
+            overdue: previous.map_or_else(BTreeSet::new, |previous| previous.overdue.clone()),
             ..self
         }
     }

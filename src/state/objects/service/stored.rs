@@ -216,7 +216,8 @@ mod tests {
     }
 
     fn service() -> Service {
-        let (one, two) = (spec("web:1"), spec("web:2"));
+        let one = spec("web:1");
+        let two = spec("web:2");
         let revision = |number, spec: &Arc<ServiceSpec>| Revision {
             was_healthy: true,
             number,

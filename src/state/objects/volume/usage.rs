@@ -132,7 +132,7 @@ impl State {
     /// Returns whether a workload can no longer reach a volume: its claim is being deleted, which
     /// keeps new pods from being placed, and the pods that mounted it have ended.
     fn has_lost_claim(&self, service: &Service, volume: &str) -> bool {
-        if service.spec.workload().is_none() {
+        if !service.spec.is_workload() {
             return false;
         }
         self.claim_of(volume).is_some_and(|it| it.content.deleting)

@@ -59,7 +59,8 @@ impl<K: Key, V: Clone> IdMap<K, V> {
     }
 
     pub(crate) fn get(&self, key: K) -> Option<&V> {
-        let (mut map, mut depth) = (self, 0);
+        let mut map = self;
+        let mut depth = 0;
         loop {
             match map {
                 Self::Empty => return None,
@@ -71,7 +72,8 @@ impl<K: Key, V: Clone> IdMap<K, V> {
     }
 
     pub(crate) fn get_mut(&mut self, key: K) -> Option<&mut V> {
-        let (mut map, mut depth) = (self, 0);
+        let mut map = self;
+        let mut depth = 0;
         loop {
             match map {
                 Self::Empty => return None,
@@ -207,19 +209,20 @@ impl<K: Key, V: Clone + PartialEq> IdMap<K, V> {
     /// subtrees are skipped.
     pub(crate) fn changes<'a>(
         &'a self,
-        former: &'a Self,
+        previous: &'a Self,
         changes: &mut Vec<(Option<&'a V>, Option<&'a V>)>,
     ) {
-        if self.is_shared_with(former) {
+        if self.is_shared_with(previous) {
             return;
         }
-        if let (Self::Branch(old), Self::Branch(new)) = (former, self) {
+        if let (Self::Branch(old), Self::Branch(new)) = (previous, self) {
             for (old, new) in old.iter().zip(new.iter()) {
                 new.changes(old, changes);
             }
             return;
         }
-        let (mut old, mut new) = (former.iter().peekable(), self.iter().peekable());
+        let mut old = previous.iter().peekable();
+        let mut new = self.iter().peekable();
         loop {
             let order = match (old.peek(), new.peek()) {
                 (None, None) => return,

@@ -21,9 +21,11 @@ fn assert_matches(map: &IdMap<NodeId, u64>, model: &Model) {
 fn compare(key: impl Fn(u64) -> u128) {
     let mut random = Ids::new(1, 1);
     let mut pick = || NodeId::from_bits(key(random.next_u64() % 600));
-    let (mut map, mut model) = (IdMap::default(), Model::new());
+    let mut map = IdMap::default();
+    let mut model = Model::new();
     for round in 0..200 {
-        let (old_map, old_model) = (map.clone(), model.clone());
+        let old_map = map.clone();
+        let old_model = model.clone();
         if round % 100 < 30 {
             let batch: Model = (0..round * round % 83).map(|_| (pick(), round)).collect();
             map.insert_all(batch.clone().into_iter().collect());
@@ -69,7 +71,8 @@ fn keys_that_differ_only_in_their_last_bits() {
 
 #[test]
 fn a_batch_may_repeat_a_key() {
-    let (mut map, id) = (IdMap::default(), NodeId::from_bits(1));
+    let mut map = IdMap::default();
+    let id = NodeId::from_bits(1);
     map.insert_all(vec![(id, 7); 100]);
     assert_matches(&map, &Model::from([(id, 7)]));
 }

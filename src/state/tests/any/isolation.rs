@@ -66,7 +66,8 @@ fn some_spec(id: u8, dice @ [a, b, c, d, e, _]: [u8; 6]) -> ServiceSpec {
 
 pub(super) fn some_isolation_op(state: &State, (kind, dice): Dice) -> Op {
     let [a, b, c, d, e, f] = dice;
-    let (of, name) = (few(a, 4), pick(&["a_o1", "a_o2", "b_o3", "o4"], a));
+    let of = few(a, 4);
+    let name = pick(&["a_o1", "a_o2", "b_o3", "o4"], a);
     let known = state
         .tasks()
         .nth(usize::from(b) % state.task_count().max(1));
@@ -84,7 +85,8 @@ pub(super) fn some_isolation_op(state: &State, (kind, dice): Dice) -> Op {
         },
         3 | 4 => {
             let mut spec = selector(name, pick(&SELECTORS, b), pick(&PORTS, c));
-            (spec.headless, spec.publish_not_ready) = (d % 4 == 0, e % 4 == 0);
+            spec.headless = d % 4 == 0;
+            spec.publish_not_ready = e % 4 == 0;
             spec.network = pick(&["back", "back", "back", "ingress"], f).to_owned();
             let routes = [
                 "a.test=80",
@@ -104,7 +106,8 @@ pub(super) fn some_isolation_op(state: &State, (kind, dice): Dice) -> Op {
             pick(&RULES, d),
         ),
         7..=10 => {
-            let (id, spec) = (service(of), some_spec(a, [b, c, d, e, f, a]));
+            let id = service(of);
+            let spec = some_spec(a, [b, c, d, e, f, a]);
             match state.service(id) {
                 None => Op::CreateService {
                     id,

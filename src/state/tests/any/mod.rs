@@ -101,12 +101,15 @@ proptest! {
         times in prop::collection::vec(0..5_000i64, 120),
         cut in 0..120usize,
     ) {
-        let mut state = match begun {
-            _ if isolated => isolation::start(cut),
-            false => State::default(),
-            true if cut.is_multiple_of(8) => level::older_managers(1).state,
-            true => Log::started().state,
-        };
+        let mut state = if isolated {
+isolation::start(cut)
+} else if !begun {
+State::default()
+} else if cut.is_multiple_of(8) {
+level::older_managers(1).state
+} else {
+Log::started().state
+};
         let first = state.clone();
         let mut restored = None;
         let mut log = Vec::new();

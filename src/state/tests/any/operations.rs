@@ -51,7 +51,8 @@ fn some_spec(dice: [u8; 6]) -> ServiceSpec {
 
 pub(super) fn some_op(state: &State, (kind, dice): Dice) -> Op {
     let [a, b, c, d, e, f] = dice;
-    let (node, of) = (node(few(a, 5)), service(few(a, 4)));
+    let node = node(few(a, 5));
+    let of = service(few(a, 4));
     let config = ConfigId::from_bits(few(a, 3));
     match kind % 31 {
         28 => some_certificate_op(dice),

@@ -24,7 +24,8 @@ pub(super) fn some_routes(mut spec: ServiceSpec, [a, b, c, d, e, _]: [u8; 6]) ->
         ",basic-auth=c2",
     ];
     if (a / 4).is_multiple_of(2) {
-        let (host, path) = (pick(&HOSTS, b / 4), pick(&["", "/api"], c / 4));
+        let host = pick(&HOSTS, b / 4);
+        let path = pick(&["", "/api"], c / 4);
         let route = format!("{host}{path}=80{}", pick(&options, d ^ e));
         spec.labels.insert(LABEL.to_owned(), route);
     }
@@ -50,7 +51,8 @@ pub(super) fn some_certificate_op([a, b, c, ..]: [u8; 6]) -> Op {
 }
 
 pub(super) fn some_user_op(state: &State, [a, b, c, d, ..]: [u8; 6]) -> Op {
-    let (name, id) = (format!("u{}", few(a, 2)), few(b, 4).to_string());
+    let name = format!("u{}", few(a, 2));
+    let id = few(b, 4).to_string();
     match c % 8 {
         0 | 1 => create_user(&name),
         2 => Op::UpdateUser {

@@ -144,7 +144,8 @@ fn a_pod_has_a_host_name_only_under_its_subdomain() {
 
 #[test]
 fn services_and_policies_follow_the_labels_of_single_pods() {
-    let (mut log, mut sessions) = (kube_cluster(), Sessions::default());
+    let mut log = kube_cluster();
+    let mut sessions = Sessions::default();
     let first = "statefulset.kubernetes.io/pod-name=db-0";
     accepted(log.expose(&[
         owned("first", first, &["80"]),
@@ -173,7 +174,8 @@ fn services_and_policies_follow_the_labels_of_single_pods() {
 
 #[test]
 fn a_pod_on_the_host_network_is_a_member_on_its_declared_ports() {
-    let (mut log, mut sessions) = (kube_cluster(), Sessions::default());
+    let mut log = kube_cluster();
+    let mut sessions = Sessions::default();
     accepted(log.expose(&[owned("exporter", "app=exporter", &["80:9100", "22"])]));
     let mut deny = write_policy(&log.state, ("deny", ""), &["nodes"], &[]);
     if let Op::WriteNetworkPolicy { spec, .. } = &mut deny {

@@ -108,7 +108,8 @@ fn a_reference_by_name_follows_the_newest_version_without_a_rollout() {
     log.start(1, with_variable(app("web", "web"), "key"));
     assert_eq!(log.assigned(1).named_files, []);
     let follows = |log: &Log, id| {
-        let (assignment, id) = (log.assigned(1), FileId::Secret(secret(id)));
+        let assignment = log.assigned(1);
+        let id = FileId::Secret(secret(id));
         assert_eq!(log.state.touched().assignments(), log.state.index());
         assert!(assignment.named_files.iter().map(|it| it.id).eq([id]));
         assert!(assignment.files.iter().map(|it| it.id).eq([id]));
@@ -161,7 +162,8 @@ fn lowering_a_partition_continues_the_update() {
     let updated = log.state.service(service(1)).unwrap().clone();
     let mut rollout = Box::new(updated.rollout.clone().unwrap());
     rollout.state = RolloutState::Completed;
-    let (service, spec_version) = (updated.id, updated.spec_version);
+    let service = updated.id;
+    let spec_version = updated.spec_version;
     log.plan(vec![Change::SetRollout {
         service,
         spec_version,

@@ -109,7 +109,8 @@ fn writes_over_a_count_quota_are_refused() {
 
     files::create(&mut log, 1, "team_key", "x");
     accepted(files::renew(&mut log, 1, 2, "team_key"));
-    let (id, spec) = (secret(3), secret_spec("team_other", "x"));
+    let id = secret(3);
+    let spec = secret_spec("team_other", "x");
     refused(log.apply(Op::CreateSecret { id, spec }), "quota secrets");
 
     let slots = |replicas| ServiceSpec {

@@ -18,7 +18,8 @@ fn with_routes(spec: SelectorServiceSpec, routes: &[&str]) -> SelectorServiceSpe
 
 #[test]
 fn each_member_is_a_backend_on_its_own_port_and_no_service_changes() {
-    let (mut log, mut sessions) = (cluster(), Sessions::default());
+    let mut log = cluster();
+    let mut sessions = Sessions::default();
     let blue = log.start(1, with_http_port(app("blue", "shop"), 8080));
     let green = log.start(2, with_http_port(app("green", "shop"), 9090));
     log.start(3, app("unnamed", "shop"));
@@ -107,7 +108,8 @@ fn one_write_can_move_a_path_between_services_but_not_duplicate_it() {
 
 #[test]
 fn a_certificate_follows_its_kubernetes_secret() {
-    let (mut log, mut sessions) = (kube_cluster(), Sessions::default());
+    let mut log = kube_cluster();
+    let mut sessions = Sessions::default();
     log.namespace("team", "");
     log.run_pods(1, workload("web", WorkloadKind::Deployment), 1);
     let route = ["shop.test=80,tls=kubernetes-secret:tls"];

@@ -159,6 +159,7 @@ fn one_changed_task_costs_the_same_among_few_and_many_members_and_peers() {
         log.report(task(2), TaskState::Failed);
         sessions.sync(&log.state)
     };
-    let (small, large) = (cost(3), cost(300));
+    let small = cost(3);
+    let large = cost(300);
     assert!(large < small + 30, "{small} and {large} bytes");
 }

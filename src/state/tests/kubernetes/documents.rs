@@ -135,8 +135,9 @@ fn the_indexes_follow_each_write() {
     let mut log = kubernetes_cluster();
     let mut marked = change(&log.state, key("secrets/team/a"), &json!({}));
     let content = marked.content.as_mut().unwrap();
-    (content.deleting, content.owners, content.warnings) =
-        (true, vec!["u".to_owned()], vec!["w".to_owned()]);
+    content.deleting = true;
+    content.owners = vec!["u".to_owned()];
+    content.warnings = vec!["w".to_owned()];
     log.apply(write(vec![marked], Vec::new()));
     let counts = |it: &State| {
         [

@@ -87,7 +87,8 @@ fn settings(spec: &mut ServiceSpec) -> &mut Workload {
 
 /// Creates or updates service 1.
 fn put(state: &State, spec: ServiceSpec) -> Op {
-    let (id, login) = (service(1), None);
+    let id = service(1);
+    let login = None;
     match state.service(id) {
         None => Op::CreateService {
             id,

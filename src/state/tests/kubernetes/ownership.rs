@@ -12,7 +12,8 @@ fn native_clients_only_scale_and_restart_a_deployment() {
         "kubectl apply -f FILE",
     );
     log.put_workload(spec.clone());
-    let (id, seen) = (service(1), log.state.index());
+    let id = service(1);
+    let seen = log.state.index();
     let mut disowned = spec.clone();
     disowned.swarmr = None;
     let steer = |steer| Op::SteerService { id, steer };

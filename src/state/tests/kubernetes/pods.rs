@@ -192,7 +192,8 @@ fn only_a_document_that_a_pod_reads_changes_assignments() {
 
 #[test]
 fn the_token_key_and_a_new_root_reach_a_running_pod() {
-    let (mut log, mut cache) = (running(reader()), AssignmentCache::default());
+    let mut log = running(reader());
+    let mut cache = AssignmentCache::default();
     assert_eq!(sent_pod(&log, &mut cache).token, None);
     log.apply(write(
         vec![change(&log.state, token_key_document(), &json!(1))],
@@ -226,7 +227,8 @@ fn the_token_key_and_a_new_root_reach_a_running_pod() {
 
 #[test]
 fn the_labels_of_one_pod_reach_it_and_its_services() {
-    let (mut log, mut cache) = (running(reader()), AssignmentCache::default());
+    let mut log = running(reader());
+    let mut cache = AssignmentCache::default();
     accepted(log.apply(write_selector(
         &log.state,
         selector("team_canary", "track=canary,!app", &[]),

@@ -185,7 +185,8 @@ fn the_cost_of_a_change_does_not_depend_on_other_backends_or_certificates() {
             change(&mut log, issued(&host, CertificateSource::Cluster));
             log.running(id.into(), 1, id);
         }
-        let (mut sessions, before) = (Sessions::default(), log.state.clone());
+        let mut sessions = Sessions::default();
+        let before = log.state.clone();
         sessions.sync(&before);
         log.report(task(2), TaskState::Failed);
         change(&mut log, challenge("h3.test"));
@@ -194,6 +195,7 @@ fn the_cost_of_a_change_does_not_depend_on_other_backends_or_certificates() {
         assert_eq!(changes.hosts, BTreeSet::from(["h3.test".to_owned()]));
         sessions.sync(&log.state)
     };
-    let (small, large) = (cost(3), cost(200));
+    let small = cost(3);
+    let large = cost(200);
     assert!(large < small + 30, "{small} and {large} bytes");
 }

@@ -14,7 +14,8 @@ fn gateways(log: &Log, of: u128) -> usize {
 
 /// Returns whether the last command made all tasks of service 1 outdated.
 fn replaces_tasks(log: &Log) -> bool {
-    let (web, index) = (log.state.service(service(1)).unwrap(), log.state.index());
+    let web = log.state.service(service(1)).unwrap();
+    let index = log.state.index();
     let is_new = web.spec_version == index;
     if is_new {
         let rollout = web.rollout.as_ref().unwrap();
@@ -100,7 +101,8 @@ fn labelled() -> Log {
 
 #[test]
 fn a_route_label_takes_effect_when_the_level_rises() {
-    let (mut raised, mut recovered) = (labelled(), labelled());
+    let mut raised = labelled();
+    let mut recovered = labelled();
     raised.raise(ClusterVersion::THIRD, raised.state.index());
     recovered.apply(Op::Recover(Box::new(Recovery {
         node: add_node(1, Role::Manager),

@@ -26,7 +26,8 @@ pub(super) fn between(draft: &Draft<'_>, spec: &ServiceSpec) -> Vec<Difference> 
         found.extend(compare(field.label(), &before, &after));
     }
     // Resolving an image also sets these.
-    let (before, after) = (platforms(&draft.base), platforms(spec));
+    let before = platforms(&draft.base);
+    let after = platforms(spec);
     found.extend(compare("Platforms", &before, &after));
     found
 }
@@ -40,14 +41,17 @@ fn platforms(spec: &ServiceSpec) -> String {
 }
 
 fn compare(setting: &'static str, before: &str, after: &str) -> Option<Difference> {
-    let (before, after) = (lines(before), lines(after));
+    let before = lines(before);
+    let after = lines(after);
     if before == after {
         return None;
     }
-    let (mut removed, mut added) = (without(&before, &after), without(&after, &before));
+    let mut removed = without(&before, &after);
+    let mut added = without(&after, &before);
     // Only the order has changed.
     if removed.is_empty() && added.is_empty() {
-        (removed, added) = (before, after);
+        removed = before;
+        added = after;
     }
     Some(Difference {
         setting,

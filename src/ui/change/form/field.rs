@@ -179,7 +179,8 @@ impl Field {
         let resources = spec.task_template.resources.clone().unwrap_or_default();
         let limits = resources.limits.unwrap_or_default();
         let reservations = resources.reservations.unwrap_or_default();
-        let (options, budget) = (extension::options(spec), spec.disruption_budget());
+        let options = extension::options(spec);
+        let budget = spec.disruption_budget();
         match self {
             Self::StartupProbe => extension::text(options.and_then(|it| it.startup_probe.as_ref())),
             Self::ReadinessProbe => {

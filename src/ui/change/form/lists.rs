@@ -25,9 +25,10 @@ pub(super) fn environment_text(spec: &ServiceSpec) -> String {
 fn variable_line(entry: &str) -> String {
     let is_plain =
         !entry.contains(char::is_control) && !entry.starts_with('"') && !entry.trim().is_empty();
-    match is_plain {
-        true => entry.to_owned(),
-        false => serde_json::Value::from(entry).to_string(),
+    if is_plain {
+        entry.to_owned()
+    } else {
+        serde_json::Value::from(entry).to_string()
     }
 }
 
@@ -55,10 +56,11 @@ pub(super) fn set_environment(spec: &mut ServiceSpec, text: &str) -> Result<(), 
 
 fn variable(line: &str) -> Result<String, ParseError> {
     let invalid = |expected| ParseError::new("variable", line, expected);
-    let entry = match line.starts_with('"') {
-        true => serde_json::from_str(line)
-            .map_err(|_| invalid(r#"a JSON string, such as "NAME=first line\nsecond line""#))?,
-        false => line.to_owned(),
+    let entry = if line.starts_with('"') {
+        serde_json::from_str(line)
+            .map_err(|_| invalid(r#"a JSON string, such as "NAME=first line\nsecond line""#))?
+    } else {
+        line.to_owned()
     };
     let name = entry.split_once('=').map_or("", |(name, _)| name);
     if name.is_empty() || name.contains(char::is_whitespace) {

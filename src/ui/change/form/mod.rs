@@ -76,7 +76,8 @@ impl<'a> Draft<'a> {
                 continue;
             };
             // Browsers submit line breaks as CRLF.
-            let (text, current) = (text.replace("\r\n", "\n"), field.read(&draft.base));
+            let text = text.replace("\r\n", "\n");
+            let current = field.read(&draft.base);
             let original = form.get(&field.original());
             let original: Option<u64> = original.and_then(|it| it.parse().ok());
             if text == current || original == Some(digest(&text)) {
@@ -111,7 +112,8 @@ impl<'a> Draft<'a> {
 
     /// Builds the new spec, or returns the error of each invalid field.
     fn spec(&self) -> Result<ServiceSpec, BTreeMap<Field, String>> {
-        let (mut spec, mut errors) = (self.base.clone(), BTreeMap::new());
+        let mut spec = self.base.clone();
+        let mut errors = BTreeMap::new();
         for &field in self.fields() {
             if (self.service.is_none() || self.edited.contains_key(&field))
                 && let Err(error) = field.write(&mut spec, &self.text(field))
@@ -154,7 +156,8 @@ impl<'a> Draft<'a> {
             let dry_run = target(&["swarmr", "v1", "services", "plan"], &[]);
             return (target(&["services", "create"], &[]), dry_run);
         };
-        let (id, version) = (service.id.to_string(), service.meta.version.to_string());
+        let id = service.id.to_string();
+        let version = service.meta.version.to_string();
         (
             target(&["services", &id, "update"], &[("version", &version)]),
             target(&["swarmr", "v1", "services", &id, "plan"], &[]),
@@ -177,9 +180,10 @@ impl Outcome {
 /// what they entered themselves.
 pub(crate) fn show(visitor: &UiUser, service: Option<&Service>) -> Response<Body> {
     let draft = Draft::read(service, &Query::default());
-    match draft.role(visitor) >= ROLE {
-        true => page::render(visitor, &draft, &Outcome::default()),
-        false => page::forbidden(visitor, &draft),
+    if draft.role(visitor) >= ROLE {
+        page::render(visitor, &draft, &Outcome::default())
+    } else {
+        page::forbidden(visitor, &draft)
     }
 }
 
@@ -189,7 +193,8 @@ pub(crate) async fn submit(
     service: Option<&Service>,
     form: &Query,
 ) -> Response<Body> {
-    let (api, draft) = (&visitor.insider, Draft::read(service, form));
+    let api = &visitor.insider;
+    let draft = Draft::read(service, form);
     if draft.role(visitor) < ROLE {
         return page::forbidden(visitor, &draft);
     }

@@ -75,8 +75,11 @@ pub(super) fn form(draft: &Draft<'_>, outcome: &Outcome, hidden: &Markup) -> Mar
 }
 
 fn input(draft: &Draft<'_>, outcome: &Outcome, field: Field) -> Markup {
-    let (name, text, error) = (field.name(), draft.text(field), outcome.errors.get(&field));
-    let (hint_id, error_id) = (format!("{name}-hint"), format!("{name}-error"));
+    let name = field.name();
+    let text = draft.text(field);
+    let error = outcome.errors.get(&field);
+    let hint_id = format!("{name}-hint");
+    let error_id = format!("{name}-error");
     let described = match error {
         Some(_) => Some(&error_id),
         None => field.hint().map(|_| &hint_id),

@@ -116,7 +116,8 @@ async fn handle<S: Editable>(
     {
         if form.get("do") == Some("apply") {
             let body = serde_json::to_vec(&spec).unwrap_or_default();
-            let (api, request) = (&visitor.insider, draft.request());
+            let api = &visitor.insider;
+            let request = draft.request();
             match api
                 .change(Method::POST, &request, body, form.get("key"))
                 .await
@@ -210,10 +211,12 @@ impl<S: Editable> Draft<'_, S> {
     }
 
     fn input(&self, field: &Field<S>) -> Markup {
-        let (name, error) = (field.name, self.errors.get(field.name));
+        let name = field.name;
+        let error = self.errors.get(field.name);
         let text = self.edited.get(name).cloned();
         let text = text.unwrap_or_else(|| (field.read)(&self.base));
-        let (note, invalid) = (format!("{name}-note"), error.map(|_| "true"));
+        let note = format!("{name}-note");
+        let invalid = error.map(|_| "true");
         html! {
             div.field {
                 @match field.input {

@@ -50,7 +50,8 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
 
 /// Summarizes the cluster's health in one sentence. Each problem is listed once below it.
 fn sentence(report: &StatusReport, active_alerts: usize) -> (Tone, String) {
-    let (wrong, on_their_way) = (report.problems.len(), report.converging.len());
+    let wrong = report.problems.len();
+    let on_their_way = report.converging.len();
     match (wrong, on_their_way) {
         (0, _) if active_alerts > 0 => {
             let alerts = count(active_alerts, "active alert");
@@ -84,15 +85,14 @@ fn margin(consensus: &Consensus) -> String {
 }
 
 fn health(ctx: &ViewContext) -> Part {
-    let (report, cluster) = (&ctx.data.report, &ctx.state);
+    let report = &ctx.data.report;
+    let cluster = &ctx.state;
     let (tone, sentence) = sentence(report, cluster.alerts().len());
     let nodes = cluster.nodes();
-    let (all, down) = (
-        nodes.len(),
-        nodes
-            .filter(|node| node.is_down() || node.is_engine_down())
-            .count(),
-    );
+    let all = nodes.len();
+    let down = nodes
+        .filter(|node| node.is_down() || node.is_engine_down())
+        .count();
     let running = cluster
         .tasks()
         .filter(|task| cluster.is_serving(task))

@@ -42,7 +42,8 @@ pub(super) fn nodes(ctx: &ViewContext) -> Part {
 
 fn row(node: &Node, load: Option<&NodeLoad>) -> Markup {
     let cpu = load.and_then(|load| {
-        let (used, total) = (load.usage.cores?, load.cores_total?);
+        let used = load.usage.cores?;
+        let total = load.cores_total?;
         let text = format!("{} of {total} cores", number(Some(used)));
         Some((used / total as f64, text))
     });
@@ -65,14 +66,14 @@ fn row(node: &Node, load: Option<&NodeLoad>) -> Markup {
                 div { (node_link(node)) }
                 @if node.is_down() || node.is_engine_down() { p.detail { (state(Tone::Bad, "down")) } }
             }
-            @for figure in [cpu, memory, disk] { td { (gauge(figure)) } }
+            @for value in [cpu, memory, disk] { td { (gauge(value)) } }
         }
     }
 }
 
 /// Renders the used fraction as a bar and a percentage, followed by the amounts.
-fn gauge(figure: Option<(f64, String)>) -> Markup {
-    let Some((fraction, text)) = figure.filter(|(fraction, _)| fraction.is_finite()) else {
+fn gauge(measurement: Option<(f64, String)>) -> Markup {
+    let Some((fraction, text)) = measurement.filter(|(fraction, _)| fraction.is_finite()) else {
         return html! { (unknown()) };
     };
     let percent = format!("{:.0}", fraction * 100.0);
@@ -98,8 +99,8 @@ pub(super) fn requests(ctx: &ViewContext) -> Part {
             table {
                 (head(&columns))
                 tbody {
-                    @for ((host, prefix), figures) in &busiest {
-                        tr { th scope="row" { (route_link(host, prefix)) } (traffic::cells(Some(figures))) }
+                    @for ((host, prefix), metrics) in &busiest {
+                        tr { th scope="row" { (route_link(host, prefix)) } (traffic::cells(Some(metrics))) }
                     }
                 }
             }

@@ -25,7 +25,8 @@ pub(super) fn part(spec: &ServiceSpec) -> Option<Part> {
 }
 
 fn container(container: ContainerRef<'_>) -> Markup {
-    let (spec, options) = (container.spec, container.options);
+    let spec = container.spec;
+    let options = container.options;
     let variables = options.env_from.iter();
     let variables = variables.map(|it| format!("{} from {}", it.name, source(&it.from)));
     let variables = variables.chain(options.variables.iter().map(variable));

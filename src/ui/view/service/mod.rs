@@ -216,7 +216,8 @@ fn slots(ctx: &ViewContext, service: &Service) -> Part {
         }
         (pages)
     };
-    let (spec, progress) = (&service.spec, progress(ctx, service));
+    let spec = &service.spec;
+    let progress = progress(ctx, service);
     let body = html! {
         p {
             (tasks_state(ctx, service)) " · " (mode(&spec.mode))
@@ -229,7 +230,7 @@ fn slots(ctx: &ViewContext, service: &Service) -> Part {
 }
 
 fn slot(ctx: &ViewContext, tasks: &[&Task]) -> Markup {
-    let Some((newest, former)) = tasks.split_first() else {
+    let Some((newest, previous)) = tasks.split_first() else {
         return Markup::default();
     };
     let name = match newest.slot.number() {
@@ -247,7 +248,7 @@ fn slot(ctx: &ViewContext, tasks: &[&Task]) -> Markup {
             td { (place(ctx, newest)) }
             td {
                 ol.former {
-                    @for task in former.iter().take(FORMER) {
+                    @for task in previous.iter().take(FORMER) {
                         li { (task_link(task, "task")) " " (attempt(ctx, task)) }
                     }
                 }
@@ -287,7 +288,7 @@ fn revisions(ctx: &ViewContext, service: &Service) -> Part {
 fn way_back(ctx: &ViewContext, service: &Service, revision: &Revision) -> Markup {
     html! {
         @if revision.current { (state(Tone::Good, "current")) }
-        @else if service.spec.workload().is_none() {
+        @else if !service.spec.is_workload() {
             (button(ctx.role_for(service.name()), &ServiceChange::Rollback(revision.revision), service.name()))
         }
     }

@@ -51,7 +51,7 @@ fn volume(ctx: &ViewContext, name: &str) -> Markup {
 pub(super) fn environment(spec: &ServiceSpec) -> Part {
     let env = &spec.task_template.container_spec.env;
     // A pod's variables are listed with its containers.
-    if spec.workload().is_some() {
+    if spec.is_workload() {
         return Part::section("environment", "Environment", None);
     }
     let body = html! {
@@ -93,7 +93,8 @@ pub(super) fn joined(items: impl IntoIterator<Item = impl ToString>) -> Markup {
 }
 
 pub(super) fn placement(spec: &ServiceSpec) -> Part {
-    let (placement, extension) = (spec.task_template.placement(), spec.extension());
+    let placement = spec.task_template.placement();
+    let extension = spec.extension();
     let resources = spec.task_template.resources.clone().unwrap_or_default();
     let preferences = placement.preferences.iter();
     let spread = preferences.filter_map(|it| Some(&it.spread.as_ref()?.spread_descriptor));
@@ -161,7 +162,8 @@ fn updates(rolling: Option<&RollingExtension>) -> Markup {
 
 pub(in crate::view) fn amounts(resources: Option<Resources>) -> Markup {
     let resources = resources.unwrap_or_default();
-    let (cpus, memory) = (resources.nano_cpus, resources.memory_bytes);
+    let cpus = resources.nano_cpus;
+    let memory = resources.memory_bytes;
     let amounts = [
         (cpus > 0).then(|| format!("{} CPUs", cpus as f64 / 1e9)),
         (memory > 0).then(|| size(memory)),

@@ -120,7 +120,8 @@ impl Cluster {
 
     fn change_node(&mut self, id: NodeId, change: impl FnOnce(&mut NodeSpec)) {
         let node = self.state.node(id).expect("a node");
-        let (version, mut spec) = (node.meta.version, node.spec.clone());
+        let version = node.meta.version;
+        let mut spec = node.spec.clone();
         change(&mut spec);
         self.apply(Op::UpdateNode {
             id,
@@ -157,7 +158,8 @@ impl Cluster {
 
     /// Like [`Self::settle`], and also returns the time spent applying the planner's changes.
     pub(crate) fn settle_timed(&mut self) -> (u64, Duration) {
-        let (mut placed, mut applying) = (0, Duration::ZERO);
+        let mut placed = 0;
+        let mut applying = Duration::ZERO;
         loop {
             let changes = self.agenda.pass(&self.state, self.now).changes;
             if changes.is_empty() {
@@ -226,7 +228,8 @@ impl Cluster {
                 let node = task.node.expect("a node");
                 *counts.get_mut(&node).expect("a required node") += 1;
             }
-            let (most, least) = (counts.values().max(), counts.values().min());
+            let most = counts.values().max();
+            let least = counts.values().min();
             let apart = most.zip(least).map_or(0, |(most, least)| most - least);
             assert!(apart <= 1, "{} is uneven", service.name());
         }
@@ -239,7 +242,8 @@ impl Cluster {
     /// Fails a task of the n-th service, and measures the time to plan and apply its replacement.
     pub(crate) fn exit_one(&mut self, n: u64) -> Duration {
         let task = self.some_task(n);
-        let (id, node) = (task.0, task.1);
+        let id = task.0;
+        let node = task.1;
         self.apply(Op::Report(vec![report(
             node,
             id,

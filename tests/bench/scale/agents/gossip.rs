@@ -159,7 +159,8 @@ impl Driver {
             return;
         };
         input(gossip);
-        let (now, mut active) = (self.now(), VecDeque::from([agent]));
+        let now = self.now();
+        let mut active = VecDeque::from([agent]);
         while let Some(from) = active.pop_front() {
             while let Some((gossip, _)) = self.agents.get_mut(&from)
                 && let Some(output) = gossip.take()
@@ -193,7 +194,9 @@ impl Driver {
         else {
             return;
         };
-        let (hub, pool, name) = (self.hub.clone(), pool.clone(), daemon.node.to_string());
+        let hub = self.hub.clone();
+        let pool = pool.clone();
+        let name = daemon.node.to_string();
         pool.set_address(&name, daemon.addr.as_str());
         self.links.insert(link, None);
         tokio::spawn(async move {

@@ -46,7 +46,8 @@ pub(super) async fn join(
 ) -> Result<Node> {
     let ip = Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + number);
     let endpoint = Endpoint::bind_anonymous((ip, 0).into())?;
-    let (key, digest) = (NodeKey::generate()?, *Token::parse(&token)?.digest());
+    let key = NodeKey::generate()?;
+    let digest = *Token::parse(&token)?.digest();
     let connection = endpoint.connect_pinned(manager.as_str(), digest, JOIN, DIAL_DEADLINE);
     let csr_pem = key.csr()?;
     let request = codec::encode(&JoinRequest { token, csr_pem })?;
@@ -56,14 +57,16 @@ pub(super) async fn join(
     };
     let identity = NodeIdentity::from_pem(&grant.chain_pem, key, &grant.roots_pem)?;
     endpoint.adopt(identity)?;
-    let (id, gossip) = (grant.node, shared.gossip.clone());
+    let id = grant.node;
+    let gossip = shared.gossip.clone();
     let router = Router::new()
         .route(CONTROL, Access::Node, serve_control)
         .route(PATH, Access::Node, be_measured)
         .route(GOSSIP, Access::Node, move |it| gossip.clone().read(id, it));
     endpoint.serve(router)?;
 
-    let (addr, description) = (endpoint.local_addr()?.to_string(), describe(number, ip)?);
+    let addr = endpoint.local_addr()?.to_string();
+    let description = describe(number, ip)?;
     let request = codec::encode(&AdmitRequest {
         addr: addr.clone(),
         data_path_addr: ip,

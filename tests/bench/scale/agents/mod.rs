@@ -79,7 +79,8 @@ impl Agents {
 
     /// Adds a real worker to the agents' gossip members, besides the managers and the agents.
     pub(crate) fn add_worker(&self, worker: &LocalNode) -> Result<()> {
-        let (node, addr) = (node_id(worker)?.parse()?, worker.address());
+        let node = node_id(worker)?.parse()?;
+        let addr = worker.address();
         let added = self.shared.gossip.add_daemon(ManagerAddr { node, addr });
         self.runtime.block_on(added);
         Ok(())
@@ -91,7 +92,8 @@ impl Agents {
         let new_terms = || (0..count).map(|_| Arc::default()).collect();
         let terms = self.terms.get_or_init(new_terms).iter().cloned();
         let joins = terms.zip(0..).map(|(term, number)| {
-            let (token, address) = (token.trim().to_owned(), manager.address());
+            let token = token.trim().to_owned();
+            let address = manager.address();
             let shared = self.shared.clone();
             async move {
                 let joined = tokio::spawn(join::join(number, token, address, shared.clone()));

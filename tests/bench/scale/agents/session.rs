@@ -53,8 +53,11 @@ pub(super) async fn run(node: Node, term: Arc<AtomicU64>, shared: Arc<Shared>) {
         applied: Stamp::default(),
         tasks: BTreeMap::new(),
     };
-    let (mut turn, mut failed_dials, mut pause) = (0, 0, RETRY_MIN);
-    let (mut next, mut silent) = (None, None::<(NodeId, Instant)>);
+    let mut turn = 0;
+    let mut failed_dials = 0;
+    let mut pause = RETRY_MIN;
+    let mut next = None;
+    let mut silent = None::<(NodeId, Instant)>;
     loop {
         let managers = &agent.node.managers;
         let rounds = (failed_dials / managers.len()).min(DIAL_STEPS_MAX);
@@ -65,8 +68,10 @@ pub(super) async fn run(node: Node, term: Arc<AtomicU64>, shared: Arc<Shared>) {
         let manager = next
             .take()
             .unwrap_or(chosen.unwrap_or(&managers[0]).clone());
-        let (began, name) = (Instant::now(), manager.node.to_string());
-        let (pool, deadline) = (&agent.node.pool, DIAL_DEADLINE * (1 + rounds as u32));
+        let began = Instant::now();
+        let name = manager.node.to_string();
+        let pool = &agent.node.pool;
+        let deadline = DIAL_DEADLINE * (1 + rounds as u32);
         pool.set_address(&name, manager.addr.as_str());
         let redirect = match pool.get(&name, SESSION, deadline).await {
             Ok(connection) => {
@@ -122,7 +127,8 @@ impl Agent {
         mut receiver: FramedReceiver,
         outbox: mpsc::Sender<ToManager>,
     ) -> Result<Option<ManagerAddr>> {
-        let (mut buffer, mut parts) = (Vec::new(), None::<AssignmentParts>);
+        let mut buffer = Vec::new();
+        let mut parts = None::<AssignmentParts>;
         loop {
             let idle = IDLE_TIMEOUT + 4 * receiver.connection().rtt();
             let frame = timeout(idle, receiver.recv()).await??;
@@ -142,9 +148,10 @@ impl Agent {
                 .assignment_bytes
                 .fetch_add(encoded.len(), Relaxed);
             let mut apply = || self.apply(&encoded, &mut parts);
-            let messages = match encoded.len() <= INLINE_BYTES_MAX {
-                true => apply()?,
-                false => tokio::task::block_in_place(apply)?,
+            let messages = if encoded.len() <= INLINE_BYTES_MAX {
+                apply()?
+            } else {
+                tokio::task::block_in_place(apply)?
             };
             for message in messages {
                 outbox.send(message).await?;

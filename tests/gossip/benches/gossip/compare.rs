@@ -53,7 +53,8 @@ impl Real {
     }
 
     fn simulated(&self, path: &Path, seed: u64) -> Measured {
-        let (count, path) = (usize::from(self.nodes), || path.clone());
+        let count = usize::from(self.nodes);
+        let path = || path.clone();
         let mut all = Measured::default();
         for seed in seed..seed + SEEDS {
             let found = crashes::<Swarmr>(count, path(), seed, 1, SECOND, 10 * SECOND);

@@ -11,10 +11,10 @@ use nix::sys::signal::Signal;
 use testhosts::{Host, Hosts, Setup, eventually};
 
 use crate::delays::Delays;
-use crate::journal::{Journal, LEVELS, Said, between};
+use crate::journal::{Journal, JournalEvent, LEVELS, between};
 
 const MANAGERS: usize = 3;
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_LIMIT: Duration = Duration::from_secs(90);
 
 /// A cluster of daemons with fake engines.
 pub(crate) struct Daemons {
@@ -94,12 +94,15 @@ impl Daemons {
         for journal in self.news()? {
             let sent: Vec<(f64, f64)> = journal
                 .iter()
-                .filter_map(|(at, said)| match said {
-                    Said::Sent { packets, bytes } => Some((*at, (bytes + 28 * packets) as f64)),
+                .filter_map(|(at, output)| match output {
+                    JournalEvent::Sent { packets, bytes } => {
+                        Some((*at, (bytes + 28 * packets) as f64))
+                    }
                     _ => None,
                 })
                 .collect();
-            let (first, last) = (sent.first(), sent.last());
+            let first = sent.first();
+            let last = sent.last();
             let (first, last) = first.zip(last).context("a daemon logs no counts")?;
             rates.push((last.1 - first.1) / between(first.0, last.0));
         }
@@ -115,12 +118,12 @@ impl Daemons {
         thread::sleep(time);
         self.swarmr("service rm fleeting")?;
         thread::sleep(Duration::from_secs(12));
-        let mut said = BTreeMap::new();
+        let mut output = BTreeMap::new();
         let mut heard: BTreeMap<String, Vec<f64>> = BTreeMap::new();
         for (at, news) in self.news()?.into_iter().flatten() {
             match news {
-                Said::Says(task) => drop(said.insert(task, at)),
-                Said::Heard(task) => heard.entry(task).or_default().push(at),
+                JournalEvent::Says(task) => drop(output.insert(task, at)),
+                JournalEvent::Heard(task) => heard.entry(task).or_default().push(at),
                 _ => {}
             }
         }
@@ -130,10 +133,10 @@ impl Daemons {
             let times = times.iter().map(|it| between(*at, *it));
             (times.len() >= others).then(|| times.fold(0.0, f64::max))
         };
-        let times: Vec<f64> = said.iter().filter_map(spread).collect();
+        let times: Vec<f64> = output.iter().filter_map(spread).collect();
         eprintln!(
             "{} changes, {} received by all nodes",
-            said.len(),
+            output.len(),
             times.len()
         );
         Ok(times)
@@ -158,8 +161,8 @@ impl Daemons {
                 host.name()
             );
             thread::sleep(Duration::from_millis(100));
-            for (at, said) in news(&mut self.journals)?.into_iter().flatten() {
-                if let Said::Dead(node) = said {
+            for (at, output) in news(&mut self.journals)?.into_iter().flatten() {
+                if let JournalEvent::Dead(node) = output {
                     found.entry(node).or_default().push(between(begin, at));
                 }
             }
@@ -183,8 +186,10 @@ impl Daemons {
     pub(crate) fn trouble(&mut self, time: Duration, seed: u64) -> Result<Alarms> {
         self.lose(20)?;
         self.news()?;
-        let (mut alarms, mut dice) = (Alarms::default(), Dice::new(seed));
-        let (begin, mut told) = (Instant::now(), Instant::now());
+        let mut alarms = Alarms::default();
+        let mut dice = Dice::new(seed);
+        let begin = Instant::now();
+        let mut told = Instant::now();
         while begin.elapsed() < time {
             let host = &self.hosts[dice.below(self.journals.len() as u64) as usize];
             let daemon = host.daemon().context("no daemon runs")?;
@@ -206,19 +211,19 @@ impl Daemons {
 
     fn count(&mut self, alarms: &mut Alarms) -> Result<()> {
         for (by, news) in self.news()?.into_iter().enumerate() {
-            for (at, said) in news {
-                match said {
-                    Said::Dead(_) => alarms.gossip += 1,
-                    Said::Down(_) => alarms.down += 1,
+            for (at, output) in news {
+                match output {
+                    JournalEvent::Dead(_) => alarms.gossip += 1,
+                    JournalEvent::Down(_) => alarms.down += 1,
                     _ => continue,
                 }
-                eprintln!("{} at {at:.3}: {said:?}", self.hosts[by].name());
+                eprintln!("{} at {at:.3}: {output:?}", self.hosts[by].name());
             }
         }
         Ok(())
     }
 
-    fn news(&mut self) -> Result<Vec<Vec<(f64, Said)>>> {
+    fn news(&mut self) -> Result<Vec<Vec<(f64, JournalEvent)>>> {
         news(&mut self.journals)
     }
 
@@ -227,7 +232,7 @@ impl Daemons {
     }
 }
 
-fn news(journals: &mut [Journal]) -> Result<Vec<Vec<(f64, Said)>>> {
+fn news(journals: &mut [Journal]) -> Result<Vec<Vec<(f64, JournalEvent)>>> {
     let pairs = |journal: &mut Journal| {
         let news = journal.news()?.into_iter();
         Ok(news.map(|entry| (entry.at, entry.said)).collect())
@@ -257,7 +262,7 @@ fn form(hosts: &Hosts) -> Result<()> {
 
 fn ready(hosts: &Hosts) -> Result<()> {
     let count = hosts.iter().count();
-    eventually("all nodes are ready", PATIENCE, || {
+    eventually("all nodes are ready", WAIT_LIMIT, || {
         let nodes = hosts[0]
             .swarmr_api()?
             .within(Duration::from_secs(5))

@@ -12,7 +12,7 @@ use testhosts::Host;
 
 const PORT: u16 = 7_007;
 const BETWEEN: Duration = Duration::from_millis(15);
-const PATIENCE: Duration = Duration::from_millis(500);
+const WAIT_LIMIT: Duration = Duration::from_millis(500);
 
 /// A measurement that runs until `take` is called.
 pub(crate) struct Delays {
@@ -26,7 +26,8 @@ impl Delays {
         let over = Arc::new(AtomicBool::new(false));
         let server = SocketAddr::from((other.address(), PORT));
         let on = |host: &Host, work: fn(SocketAddr, &AtomicBool) -> Result<Vec<u64>>| {
-            let (pid, over) = (host.pid()?, over.clone());
+            let pid = host.pid()?;
+            let over = over.clone();
             let run = move || testhosts::inside(pid, || work(server, &over));
             Ok::<_, anyhow::Error>(thread::spawn(run))
         };
@@ -48,7 +49,7 @@ impl Delays {
 
 fn echo(here: SocketAddr, over: &AtomicBool) -> Result<Vec<u64>> {
     let socket = UdpSocket::bind(here)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(WAIT_LIMIT))?;
     let mut packet = [0; 8];
     while !over.load(Ordering::SeqCst) {
         if let Ok((length, from)) = socket.recv_from(&mut packet) {
@@ -60,7 +61,7 @@ fn echo(here: SocketAddr, over: &AtomicBool) -> Result<Vec<u64>> {
 
 fn ask(server: SocketAddr, over: &AtomicBool) -> Result<Vec<u64>> {
     let socket = UdpSocket::bind("0.0.0.0:0")?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(WAIT_LIMIT))?;
     let mut delays = Vec::new();
     for number in 0_u64.. {
         if over.load(Ordering::SeqCst) {

@@ -16,12 +16,12 @@ const DAY: f64 = 86_400.0;
 pub(crate) struct Entry {
     /// Seconds since midnight, UTC.
     pub(crate) at: f64,
-    pub(crate) said: Said,
+    pub(crate) said: JournalEvent,
 }
 
 /// A gossip event, with node and task IDs as they appear in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Said {
+pub(crate) enum JournalEvent {
     Suspect(String),
     Dead(String),
     Alive(String),
@@ -70,43 +70,47 @@ impl Journal {
 }
 
 fn entry(line: &str) -> Option<Entry> {
-    let (stamp, said) = line.split_once(' ')?;
+    let (stamp, output) = line.split_once(' ')?;
     let at = seconds(stamp)?;
-    let said = said.trim_start();
+    let output = output.trim_start();
     Some(Entry {
         at,
-        said: event(said).or_else(|| count(said)).or_else(|| down(said))?,
+        said: event(output)
+            .or_else(|| count(output))
+            .or_else(|| down(output))?,
     })
 }
 
-fn event(text: &str) -> Option<Said> {
+fn event(text: &str) -> Option<JournalEvent> {
     if let Some((_, task)) = text.split_once("gossip published task=TaskId(") {
-        return Some(Said::Says(word(task)));
+        return Some(JournalEvent::Says(word(task)));
     }
     let (_, event) = text.split_once("gossip event=")?;
     let (kind, about) = event.split_once(['(', ' '])?;
     match kind {
-        "Suspect" => Some(Said::Suspect(word(about))),
-        "Alive" => Some(Said::Alive(word(about))),
-        "Dead" => Some(Said::Dead(word(about.split_once("node: ")?.1))),
-        "Changed" => Some(Said::Heard(word(about.split_once("Set(Task(TaskId(")?.1))),
+        "Suspect" => Some(JournalEvent::Suspect(word(about))),
+        "Alive" => Some(JournalEvent::Alive(word(about))),
+        "Dead" => Some(JournalEvent::Dead(word(about.split_once("node: ")?.1))),
+        "Changed" => Some(JournalEvent::Heard(word(
+            about.split_once("Set(Task(TaskId(")?.1,
+        ))),
         _ => None,
     }
 }
 
-fn count(text: &str) -> Option<Said> {
+fn count(text: &str) -> Option<JournalEvent> {
     let (_, counts) = text.split_once("gossip traffic sent packets=")?;
     let (packets, bytes) = counts.split_once(" bytes=")?;
-    Some(Said::Sent {
+    Some(JournalEvent::Sent {
         packets: packets.parse().ok()?,
         bytes: bytes.trim().parse().ok()?,
     })
 }
 
-fn down(text: &str) -> Option<Said> {
+fn down(text: &str) -> Option<JournalEvent> {
     let node = text.split_once("node=")?.1;
     text.contains("node_state=Down")
-        .then(|| Said::Down(word(node)))
+        .then(|| JournalEvent::Down(word(node)))
 }
 
 fn word(text: &str) -> String {

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use gossipsim::{
-    Doors, Kind, Memberlist, Stops, Swarmr, crashes, idle_bytes, quantile, spreads, watch,
+    Endpoints, Kind, Memberlist, Stops, Swarmr, crashes, idle_bytes, quantile, spreads, watch,
 };
 
 use compare::Real;
@@ -80,10 +80,10 @@ fn simulated(seed: u64, scale: usize) -> Vec<Row> {
 /// Measures real QUIC handshakes, whose cost the simulation models.
 #[tokio::main(flavor = "current_thread")]
 async fn handshake() -> Result<[Row; 3]> {
-    let mut doors = Doors::open()?;
-    let bytes = doors.bytes().await?;
-    let round_trips = doors.round_trips(Duration::from_millis(50)).await?;
-    let time = doors.processor_time(200).await?;
+    let mut endpoints = Endpoints::open()?;
+    let bytes = endpoints.bytes().await?;
+    let round_trips = endpoints.round_trips(Duration::from_millis(50)).await?;
+    let time = endpoints.processor_time(200).await?;
     let time = time.as_secs_f64() * 1_000_000.0;
     Ok([
         Row::new("handshake_bytes", "B", Some((bytes[0] + bytes[1]) as f64)),
@@ -92,14 +92,15 @@ async fn handshake() -> Result<[Row; 3]> {
     ])
 }
 
-fn arm<M: Kind>(seed: u64, scale: usize, patience: u64, began: &Instant) -> Vec<Row> {
-    let (large, small) = (5_000 / scale, 1_000 / scale);
+fn arm<M: Kind>(seed: u64, scale: usize, time_limit: u64, began: &Instant) -> Vec<Row> {
+    let large = 5_000 / scale;
+    let small = 1_000 / scale;
     let note = |what: &str| eprintln!("{:>4} s  {what}", began.elapsed().as_secs());
     let mut rows = Vec::new();
     let mut add = |name, unit, value| rows.push(Row::new(name, unit, value));
 
     note("crashes");
-    let found = crashes::<M>(large, 0.01, seed, 100, SECOND / 5, patience);
+    let found = crashes::<M>(large, 0.01, seed, 100, SECOND / 5, time_limit);
     let all: Vec<_> = found.iter().map(|it| it.all).collect();
     let first: Vec<_> = found.iter().map(|it| it.first).collect();
     add("detect_p50", "ms", milliseconds(quantile(&all, 0.5)));

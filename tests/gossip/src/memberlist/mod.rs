@@ -298,9 +298,10 @@ impl Machine for Memberlist {
         );
         let relay = self.relays.values().map(|it| it.2).min();
         let suspicion = self.suspicions.values().map(|it| it.end).min();
-        let gossip = match self.queue.is_empty() {
-            true => u64::MAX,
-            false => self.next_gossip,
+        let gossip = if self.queue.is_empty() {
+            u64::MAX
+        } else {
+            self.next_gossip
         };
         [
             self.next_probe,

@@ -40,7 +40,8 @@ impl Memberlist {
     pub(super) fn ask_others(&mut self, acts: &mut Vec<Act<Parcel>>) {
         let Some(probe) = &mut self.probe else { return };
         probe.asked = true;
-        let (target, number) = (probe.target, probe.number);
+        let target = probe.target;
+        let number = probe.number;
         let helpers = self.random(INDIRECT, |it| it.state == State::Alive);
         let helpers: Vec<usize> = helpers.into_iter().filter(|it| *it != target).collect();
         if let Some(probe) = &mut self.probe {

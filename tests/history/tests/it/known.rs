@@ -137,7 +137,7 @@ fn non_linearizable_histories_are_reported() {
         ),
     ];
     for (history, expected) in bad {
-        let said = check(history).unwrap_err().to_string();
-        assert!(said.contains(expected), "{said}\nis not: {expected}");
+        let output = check(history).unwrap_err().to_string();
+        assert!(output.contains(expected), "{output}\nis not: {expected}");
     }
 }

@@ -183,7 +183,8 @@ impl LocalNode {
 
     /// Joins the cluster of `manager`.
     pub fn join(&self, manager: &Self, token: &str) -> Result<String> {
-        let (to, own) = (manager.address(), self.address());
+        let to = manager.address();
+        let own = self.address();
         let words = [
             "join",
             "--token",

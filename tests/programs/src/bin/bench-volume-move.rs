@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Report, Setup, Words, bench, eventually, needs_program};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_LIMIT: Duration = Duration::from_secs(120);
 const SMALL_FILE_BYTES: u64 = 64 << 10;
 const PAGE_BYTES: u64 = 8 << 10;
 /// Data at rest. A move reads files that changed in the last two seconds twice.
@@ -82,7 +82,8 @@ fn form(hosts: &Hosts) -> Result<()> {
 }
 
 fn measure(options: &Options, hosts: &Hosts) -> Result<Report> {
-    let (mut report, mib) = (Report::default(), options.mib as f64);
+    let mut report = Report::default();
+    let mib = options.mib as f64;
     for (shape, label) in [
         (Shape::BigFile, "big_file"),
         (Shape::ManyFiles, "many_files"),
@@ -120,7 +121,8 @@ fn measure(options: &Options, hosts: &Hosts) -> Result<Report> {
 
 /// A script that overwrites 1 % of the data.
 fn changes(shape: Shape, mib: u64) -> Result<String> {
-    let (mut script, bytes) = (String::new(), mib << 20);
+    let mut script = String::new();
+    let bytes = mib << 20;
     let overwrite = "busybox dd if=/dev/urandom count=1 conv=notrunc status=none";
     let unit = if shape == Shape::BigFile {
         PAGE_BYTES
@@ -204,17 +206,16 @@ impl<'a> Case<'a> {
 
     /// The time until the files are extracted, and until they are on disk.
     fn tar_and_nc(&self) -> Result<(Duration, Duration)> {
-        let (from, to) = (
-            self.directory(self.source)?,
-            self.target.folder().join("tar"),
-        );
+        let from = self.directory(self.source)?;
+        let to = self.target.folder().join("tar");
         fs::create_dir(&to)?;
-        let (address, shown) = (self.target.address(), to.display());
+        let address = self.target.address();
+        let shown = to.display();
         let listen = format!("timeout 120 nc.openbsd -dl {address} 7000 | tar -xC {shown}");
         let send = format!("tar -cC {from} . | nc.openbsd -N {address} 7000");
         let began = thread::scope(|scope| {
             let receiver = scope.spawn(|| self.target.sh(&listen)?.ok());
-            eventually("nc listens", PATIENCE, || {
+            eventually("nc listens", WAIT_LIMIT, || {
                 self.target.sh("ss -ltn | grep :7000")?.ok()
             })?;
             let began = Instant::now();
@@ -260,14 +261,14 @@ impl<'a> Case<'a> {
         self.manager.swarmr(&["service", "rm", &self.name])?.ok()?;
         for host in [self.source, self.target] {
             let remove = || host.docker(&["volume", "rm", &self.name])?.ok();
-            eventually("the volume is removed", PATIENCE, remove)?;
+            eventually("the volume is removed", WAIT_LIMIT, remove)?;
         }
         Ok(times)
     }
 }
 
 fn container(host: &Host, service: &str) -> Result<String> {
-    eventually("the task runs", PATIENCE, || {
+    eventually("the task runs", WAIT_LIMIT, || {
         host.service_containers(service)?
             .pop()
             .context("no container")

@@ -47,7 +47,8 @@ pub(super) fn loses_nothing(
     config.alpn_protocols = vec![b"h2".to_vec()];
     let tls = TlsConnector::from(Arc::new(config));
     let nodes: Vec<_> = hosts.iter().map(|host| host.address()).collect();
-    let (outcomes, stop) = (Mutex::new(Outcomes::default()), CancellationToken::new());
+    let outcomes = Mutex::new(Outcomes::default());
+    let stop = CancellationToken::new();
     let begun = Instant::now();
     let generate = || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();

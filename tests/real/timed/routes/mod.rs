@@ -12,7 +12,7 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_2, eventually};
 
 use self::load::{HOST, loses_nothing};
 use crate::real::routes::{all_answer, create_web, swarmr};
-use crate::real::{PATIENCE, bear_restarts, cluster};
+use crate::real::{WAIT_LIMIT, bear_restarts, cluster};
 
 /// Accepts a WebSocket handshake with the key of RFC 6455's example, and then echoes all bytes.
 const ECHO: &str = r#"while read -r line && [ ${#line} -gt 1 ]; do :; done
@@ -43,7 +43,7 @@ fn survives(hosts: &Hosts) -> Result<()> {
     })?;
 
     let sockets = hosts.iter().map(|node| {
-        eventually("a WebSocket opens", PATIENCE, || {
+        eventually("a WebSocket opens", WAIT_LIMIT, || {
             open_websocket(hosts, node)
         })
     });
@@ -67,14 +67,14 @@ fn survives(hosts: &Hosts) -> Result<()> {
             host.replace_program(&copy)?;
             restart(hosts, host)?;
         }
-        eventually("new proxies run", PATIENCE, || {
+        eventually("new proxies run", WAIT_LIMIT, || {
             ensure!(proxies(hosts).difference(&before).count() == 3);
             Ok(())
         })?;
         // The old proxies stay for as long as their WebSockets do.
         sockets.iter_mut().try_for_each(echoes)?;
         sockets.clear();
-        eventually("the old proxies exit", PATIENCE, || {
+        eventually("the old proxies exit", WAIT_LIMIT, || {
             ensure!(proxies(hosts).is_disjoint(&before));
             Ok(())
         })
@@ -88,7 +88,7 @@ fn restart(hosts: &Hosts, host: &Host) -> Result<()> {
 }
 
 fn at_rest(hosts: &Hosts) -> Result<()> {
-    eventually("all managers see each other", PATIENCE, || {
+    eventually("all managers see each other", WAIT_LIMIT, || {
         let each = hosts.each(|host| host.swarmr_api()?.at_rest(3, 3));
         each.map(drop)
     })
@@ -103,12 +103,13 @@ fn proxies(hosts: &Hosts) -> BTreeSet<i32> {
 fn open_websocket(hosts: &Hosts, node: &Host) -> Result<BufReader<TcpStream>> {
     let connect = || Ok(TcpStream::connect((node.address(), 80))?);
     let mut stream = hosts.client().inside(connect)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(WAIT_LIMIT))?;
     stream.write_all(
         b"GET / HTTP/1.1\r\nHost: echo.test\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
           Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Version: 13\r\n\r\n",
     )?;
-    let (mut socket, mut head) = (BufReader::new(stream), String::new());
+    let mut socket = BufReader::new(stream);
+    let mut head = String::new();
     while socket.read_line(&mut head)? > 2 {}
     ensure!(head.starts_with("HTTP/1.1 101"), "{head}");
     Ok(socket)

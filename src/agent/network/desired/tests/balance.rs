@@ -34,7 +34,8 @@ fn connections_stay_where_a_container_lives() {
 
 fn backends(wants: &NetworkWants) -> (Vec<u8>, Vec<u8>) {
     let last = |all: &[Ipv4Addr]| all.iter().map(|it| it.octets()[3]).collect();
-    let (vip, port) = (&wants.balance.vips[0], &wants.balance.published[0]);
+    let vip = &wants.balance.vips[0];
+    let port = &wants.balance.published[0];
     (last(&vip.backends), last(&port.backends))
 }
 

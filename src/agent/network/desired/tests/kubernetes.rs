@@ -27,8 +27,10 @@ fn with_pods(services: Vec<AssignedSelector>) -> Assignment {
     let mut assignment = assignment();
     let network = &mut assignment.networks[0];
     let pods = &mut network.services[0];
-    (pods.name, pods.namespace) = ("team_web".to_owned(), "team".to_owned());
-    (pods.is_workload, pods.virtual_address) = (true, None);
+    pods.name = "team_web".to_owned();
+    pods.namespace = "team".to_owned();
+    pods.is_workload = true;
+    pods.virtual_address = None;
     network.services.push(service("cache", Some(ip(1, 120))));
     assignment.selectors = services.into_iter().map(Arc::new).collect();
     assignment
@@ -157,7 +159,8 @@ fn a_node_port_with_members_on_the_host_network_is_relayed() {
 /// Returns a cluster whose two nodes are managers, and whose API is at port 443 of `.110`.
 fn with_api() -> Assignment {
     let mut service = owned("kubernetes", Some(110));
-    (service.api_server, service.members) = (true, Vec::new());
+    service.api_server = true;
+    service.members = Vec::new();
     service.ports[0].port = 443;
     let mut assignment = with_pods(vec![service]);
     for (node, last) in [(HERE, 1), (THERE, 2)] {

@@ -59,7 +59,8 @@ fn rules_keep_their_peers_and_ports() {
 
 #[test]
 fn a_task_is_unprotected_until_its_policy_is_in_force() {
-    let (before, now) = (isolated(&[21]), isolated(&[21, 23]));
+    let before = isolated(&[21]);
+    let now = isolated(&[21, 23]);
     let with = |applied: &Assignment| unprotected(&now, Some(&wants_of(applied).policies));
     assert_eq!(unprotected(&now, None), [ip(1, 21), ip(1, 23)].into());
     assert_eq!(with(&before), [ip(1, 23)].into());

@@ -32,14 +32,13 @@ pub(super) fn proxy_config(
         let preferred = service
             .filter(|it| it.prefer_local)
             .map(|_| assignment.node);
-        let backends = match installed.contains(&assigned.network) {
-            true => select_backends(&assigned.backends, out, preferred),
-            false => Vec::new(),
+        let backends = if installed.contains(&assigned.network) {
+            select_backends(&assigned.backends, out, preferred)
+        } else {
+            Vec::new()
         };
-        let (options, target) = (
-            options(&assigned.route, &secrets),
-            target(assigned, &backends),
-        );
+        let options = options(&assigned.route, &secrets);
+        let target = target(assigned, &backends);
         let is_weighted = assigned.route.weight.is_some();
         match groups.entry((options.host.clone(), assigned.route.pattern())) {
             Entry::Vacant(place) => {

@@ -91,7 +91,8 @@ fn weighted_services_share_a_route_and_the_first_wins_a_conflict() {
         let targets = routes[0].targets.iter();
         targets.map(|it| it.weight).collect::<Vec<_>>()
     };
-    let (nine, plain) = ("shop.test=80,weight=9", "shop.test=80");
+    let nine = "shop.test=80,weight=9";
+    let plain = "shop.test=80";
     assert_eq!(weights(&[nine, "shop.test=81,weight=2"]), [9, 2]);
     assert_eq!(weights(&[nine, plain]), [9]);
     assert_eq!(weights(&[plain, nine]), [1]);

@@ -151,7 +151,10 @@ impl<'a> PodInput<'a> {
     pub(crate) fn is_ending(&self) -> bool {
         let mut application = self.members.iter().filter(|it| it.is_application());
         let has_completed = application.all(|it| it.status == Status::Succeeded);
-        !self.is_wanted() || self.record.has_ended() || self.record.fate.is_some() || has_completed
+        !self.is_wanted()
+            || self.record.has_ended()
+            || self.record.stop_reason.is_some()
+            || has_completed
     }
 
     /// Returns the first container that keeps the task from being ready.
@@ -333,7 +336,8 @@ fn progress(input: &PodInput<'_>) -> Option<PodStep> {
 
 /// Creates, starts or restarts the first container whose turn it is.
 fn launch(input: &PodInput<'_>) -> Option<PodStep> {
-    let (frontier, mut waiting) = (input.frontier(), None);
+    let frontier = input.frontier();
+    let mut waiting = None;
     for (position, member) in input.active() {
         let is_unannounced = member.role == ContainerRole::Main && !input.record.was_started();
         let step = match member.status {
@@ -372,9 +376,10 @@ fn serve(input: &PodInput<'_>) -> PodStep {
 
 /// Stops the next container, or returns `None` if none runs.
 fn stop(input: &PodInput<'_>) -> Option<PodStep> {
-    let kind = match input.permit == Permit::Lost || input.sandbox == SandboxState::Dead {
-        true => StopKind::AtOnce,
-        false => StopKind::InOrder,
+    let kind = if input.permit == Permit::Lost || input.sandbox == SandboxState::Dead {
+        StopKind::AtOnce
+    } else {
+        StopKind::InOrder
     };
     let members = input.members.iter().enumerate();
     let running: Vec<_> = members.filter(|(_, it)| it.status.runs()).collect();
@@ -396,7 +401,7 @@ fn stop(input: &PodInput<'_>) -> Option<PodStep> {
 /// Reports the end of a task whose containers have stopped, and removes them if that is desired.
 fn end(input: &PodInput<'_>) -> PodStep {
     let record = input.record;
-    match (input.want, &record.fate) {
+    match (input.want, &record.stop_reason) {
         (None, _) if !input.has_containers => PodStep::Forget,
         (None, _) => PodStep::Remove,
         (Some(DesiredPhase::Removed), _) if record.has_ended() && input.has_containers => {
@@ -407,13 +412,14 @@ fn end(input: &PodInput<'_>) -> PodStep {
         _ if record.has_ended() => PodStep::Wait(None),
         _ if !input.is_wanted() => report(TaskState::Shutdown, "shutdown"),
         (_, None) => report(TaskState::Complete, "finished"),
-        (_, Some(fate)) => PodStep::Report(StatusUpdate {
-            state: match record.is_rejected {
-                true => TaskState::Rejected,
-                false => TaskState::Failed,
+        (_, Some(stop_reason)) => PodStep::Report(StatusUpdate {
+            state: if record.is_rejected {
+                TaskState::Rejected
+            } else {
+                TaskState::Failed
             },
             message: record.message.clone().into(),
-            err: fate.clone(),
+            err: stop_reason.clone(),
         }),
     }
 }

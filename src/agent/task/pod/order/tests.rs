@@ -117,7 +117,8 @@ fn a_peer_starts_only_once_what_it_waits_for_is_ready() {
 #[test]
 fn images_and_the_sandbox_are_prepared_but_nothing_starts_for_a_held_task() {
     let mut pod = new_pod([Absent, Absent, Absent, Absent, NeedsImage]);
-    (pod.want, pod.sandbox) = (Some(DesiredPhase::Ready), SandboxState::Absent);
+    pod.want = Some(DesiredPhase::Ready);
+    pod.sandbox = SandboxState::Absent;
     assert_eq!(pod.act(), Pull(4));
     pod.statuses[4] = Absent;
     assert_eq!(pod.act(), PodStep::CreateSandbox);
@@ -126,7 +127,8 @@ fn images_and_the_sandbox_are_prepared_but_nothing_starts_for_a_held_task() {
     pod.want = Some(DesiredPhase::Running);
     pod.networks = NetworksReady::Behind(Some("policy".to_owned()));
     assert_eq!(pod.act(), waits_for("policy"));
-    (pod.networks, pod.permit) = (NetworksReady::Ready, Permit::Awaited);
+    pod.networks = NetworksReady::Ready;
+    pod.permit = Permit::Awaited;
     assert_eq!(pod.act(), waits_for(AWAITING_LEASE));
     pod.permit = Permit::Granted;
     assert_eq!(pod.act(), PodStep::StartSandbox);
@@ -225,7 +227,8 @@ fn the_application_stops_first_then_sidecars_in_reverse_then_the_sandbox() {
     pod.sandbox = SandboxState::Dead;
     let seen = (pod.act(), pod.record.state);
     assert_eq!(seen, (PodStep::Remove, TaskState::Shutdown));
-    (pod.want, pod.sandbox) = (None, SandboxState::Absent);
+    pod.want = None;
+    pod.sandbox = SandboxState::Absent;
     assert_eq!(pod.act(), PodStep::Forget);
 }
 
@@ -236,7 +239,8 @@ fn a_task_completes_when_main_and_all_peers_have() {
     assert_eq!(pod.act(), Wait(None));
     pod.statuses[4] = Succeeded;
     assert_eq!(pod.act(), Stop(2, StopKind::InOrder));
-    (pod.statuses[0], pod.statuses[2]) = (BackingOff, BackingOff);
+    pod.statuses[0] = BackingOff;
+    pod.statuses[2] = BackingOff;
     pod.sandbox = SandboxState::Dead;
     assert_eq!(
         (pod.act(), pod.record.state),
@@ -248,9 +252,10 @@ fn a_task_completes_when_main_and_all_peers_have() {
 fn a_failure_ends_the_task_with_its_first_cause() {
     let mut pod = Pod::new(TaskState::Running, [Ready, Succeeded, Ready, Ready, Failed]);
     assert_eq!(pod.act(), GiveUp("container peer: why".to_owned()));
-    pod.record.fate = Some("container peer: why".to_owned());
+    pod.record.stop_reason = Some("container peer: why".to_owned());
     assert_eq!(pod.act(), Stop(3, StopKind::InOrder));
-    (pod.statuses, pod.sandbox) = ([Failed; 5], SandboxState::Dead);
+    pod.statuses = [Failed; 5];
+    pod.sandbox = SandboxState::Dead;
     pod.act();
     let seen = (pod.record.state, pod.record.err.as_str());
     assert_eq!(seen, (TaskState::Failed, "container peer: why"));
@@ -263,9 +268,10 @@ fn without_a_lease_or_a_sandbox_everything_stops_at_once() {
         (Permit::Granted, SandboxState::Dead, SANDBOX_DIED),
     ] {
         let mut pod = Pod::new(TaskState::Running, ALL_READY);
-        (pod.permit, pod.sandbox) = (permit, sandbox);
+        pod.permit = permit;
+        pod.sandbox = sandbox;
         assert_eq!(pod.act(), GiveUp(cause.to_owned()));
-        pod.record.fate = Some(cause.to_owned());
+        pod.record.stop_reason = Some(cause.to_owned());
         for position in [0, 2, 3, 4] {
             assert_eq!(pod.act(), Stop(position, StopKind::AtOnce));
             pod.statuses[position] = Stopping;

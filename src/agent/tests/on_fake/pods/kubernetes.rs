@@ -39,7 +39,8 @@ fn workload(main: Value, mut extension: Value) -> (Node, TaskId) {
 }
 
 fn set_config_map(node: &mut Node, name: &str, data: &Value) {
-    let (name, document) = (format!("default/{name}"), json!({"data": data}).to_string());
+    let name = format!("default/{name}");
+    let document = json!({"data": data}).to_string();
     node.fixture.set_named(FileKind::Config, &name, &document);
 }
 
@@ -160,7 +161,8 @@ async fn directories_follow_their_sources_and_keep_nested_mount_points() {
     let agent = start(&node, folder.path());
     agent.assign(node.fixture.assignment());
     let spec = main_spec(&node, &agent, task, 0).await;
-    let (etc, pod) = (source(&spec, "/etc/app"), source(&spec, "/etc/app/pod"));
+    let etc = source(&spec, "/etc/app");
+    let pod = source(&spec, "/etc/app/pod");
     let token = fs::metadata(pod.join("token")).unwrap();
     assert_eq!(
         (token.uid(), token.gid(), token.mode() & 0o777),

@@ -21,7 +21,8 @@ pub(super) fn start(node: &Node, folder: &Path) -> Agent {
     config.memory_dir = Some(folder.join("memory"));
     let storage = TaskStorage::new(folder.join("scratch"), folder.join("mounts"));
     config.storage = Some(Arc::new(storage));
-    let (engine, driver) = (node.engine.clone(), node.driver.clone());
+    let engine = node.engine.clone();
+    let driver = node.driver.clone();
     Agent::start(config, Arc::new(engine), Arc::new(driver)).unwrap()
 }
 
@@ -132,7 +133,8 @@ async fn a_sub_path_stays_in_its_volume_which_counts_as_in_use() {
             json!({"Source": "data", "Target": "/part", "VolumeOptions": {"Subpath": path}});
         let main = json!({"Image": "web:1", "Mounts": [mount]});
         let (mut node, task) = with_pod(main, json!({"FsGroup": 2000}));
-        let (folder, data) = (tempfile::tempdir().unwrap(), EngineVolume::local("data"));
+        let folder = tempfile::tempdir().unwrap();
+        let data = EngineVolume::local("data");
         let root = node.engine.create_volume(&data).await.unwrap().mountpoint;
         symlink(folder.path(), root.join("link")).unwrap();
         let agent = start(&node, folder.path());
@@ -163,7 +165,8 @@ async fn a_sub_path_stays_in_its_volume_which_counts_as_in_use() {
 async fn the_group_does_not_undo_the_modes_that_the_task_has_set() {
     let main = json!({"Image": "web:1", "Mounts": [{"Source": "data", "Target": "/data"}]});
     let (mut node, task) = with_pod(main, json!({"FsGroup": 2000, "Restart": {"InPlace": true}}));
-    let (folder, data) = (tempfile::tempdir().unwrap(), EngineVolume::local("data"));
+    let folder = tempfile::tempdir().unwrap();
+    let data = EngineVolume::local("data");
     let root = node.engine.create_volume(&data).await.unwrap().mountpoint;
     let agent = start(&node, folder.path());
     agent.assign(node.fixture.assignment());

@@ -91,7 +91,7 @@ pub(crate) async fn run(context: &Context, args: KubeconfigArgs) -> Result<(), F
             Some(created)
         }
     };
-    let former = config.current_context().map(str::to_owned);
+    let previous = config.current_context().map(str::to_owned);
     config.merge(&args.name, &server, created.as_ref());
     match file {
         None => context.print(&SafeText::exact(config.to_json()))?,
@@ -106,9 +106,9 @@ pub(crate) async fn run(context: &Context, args: KubeconfigArgs) -> Result<(), F
             ))?;
         }
     }
-    if let Some(former) = former.filter(|former| *former != args.name) {
+    if let Some(previous) = previous.filter(|previous| *previous != args.name) {
         context.say(&format!(
-            "To switch back: kubectl config use-context {former}"
+            "To switch back: kubectl config use-context {previous}"
         ));
     }
     if let Some(ClientCreated { client, .. }) = &created {

@@ -38,13 +38,14 @@ pub(super) async fn confirm(
              not replaced. Upgrade all managers, run \"swarmr update --hold-level=false\", and then rotate again.",
         );
     }
-    match is_confirmed {
-        true => Ok(()),
-        false => Err(Failure::new(
+    if is_confirmed {
+        Ok(())
+    } else {
+        Err(Failure::new(
             Exit::Conflict,
             "the emergency rotation needs confirmation; nothing was changed",
         )
-        .next("To proceed, run: swarmr ca --rotate --emergency --yes")),
+        .next("To proceed, run: swarmr ca --rotate --emergency --yes"))
     }
 }
 

@@ -209,7 +209,8 @@ fn certificate(node: &Node) -> Option<&Certificate> {
 
 /// Returns whether the node's certificate was issued by the desired root.
 fn has_moved(swarm: &Swarm, node: &Node) -> bool {
-    let (has, wanted) = (&node.description.tls_info, &swarm.tls_info);
+    let has = &node.description.tls_info;
+    let wanted = &swarm.tls_info;
     let is_known = !swarm.root_rotation_in_progress || certificate(node).is_some();
     is_known
         && has.cert_issuer_public_key == wanted.cert_issuer_public_key
@@ -226,9 +227,10 @@ fn lines(swarm: &Swarm, nodes: &[Node], is_emergency: bool) -> Vec<Line> {
         let fitting = nodes.iter().filter(|node| fits(swarm, node)).count();
         format!("{fitting} of {} nodes", nodes.len())
     };
-    let trust = match swarm.root_rotation_in_progress {
-        true => format!("0 of {} nodes", nodes.len()),
-        false => count(is_settled),
+    let trust = if swarm.root_rotation_in_progress {
+        format!("0 of {} nodes", nodes.len())
+    } else {
+        count(is_settled)
     };
     let waiting = nodes.iter().filter(|node| !has_moved(swarm, node));
     let named = waiting.take(MAX_LISTED_NODES).map(|node| {

@@ -194,12 +194,11 @@ async fn fetch(
     let only_content = path.ends_with("/.") || path == "/";
     let name = base_name(&path);
     let path = format!("/{}", path.trim_end_matches("/.").trim_matches('/'));
-    let (path, stat) = match args.follow_link || only_content {
-        true => follow_links(context, remote, path).await?,
-        false => {
-            let stat = stat_path(context, remote, &path).await?;
-            (path, stat)
-        }
+    let (path, stat) = if args.follow_link || only_content {
+        follow_links(context, remote, path).await?
+    } else {
+        let stat = stat_path(context, remote, &path).await?;
+        (path, stat)
     };
     let source = Source {
         kind: kind(stat.as_ref()),
@@ -223,7 +222,8 @@ async fn fetch(
     );
     let mut tar = context.client.stream(&url).await?;
     let (sender, reader) = pipe::reader();
-    let (root, owners) = (base_name(&path), args.archive);
+    let root = base_name(&path);
+    let owners = args.archive;
     let unpacking = spawn_blocking(move || unpack::unpack(reader, &root, &resolved, owners));
     while let Some(bytes) = tar.next().await? {
         if sender.send(bytes).await.is_err() {
@@ -279,14 +279,13 @@ async fn send(
     let existing = kind(stat.as_ref());
     let resolved = resolve_destination(&source, &to, existing).map_err(Failure::usage)?;
     // Copying contents into an existing directory leaves the directory's own metadata unchanged.
-    let (directory, root) = match resolved == to && existing == FileKind::Directory {
-        true => (resolved, None),
-        false => {
-            let resolved = Path::new(&resolved);
-            let directory = resolved.parent().unwrap_or(Path::new("/"));
-            let root = base_name(&resolved.to_string_lossy());
-            (directory.to_string_lossy().into_owned(), Some(root))
-        }
+    let (directory, root) = if resolved == to && existing == FileKind::Directory {
+        (resolved, None)
+    } else {
+        let resolved = Path::new(&resolved);
+        let directory = resolved.parent().unwrap_or(Path::new("/"));
+        let root = base_name(&resolved.to_string_lossy());
+        (directory.to_string_lossy().into_owned(), Some(root))
     };
     let (writer, tar) = pipe::writer();
     let owners = args.archive;

@@ -23,7 +23,8 @@ pub(super) fn unpack(
 ) -> io::Result<Vec<String>> {
     let mut archive = Archive::new(tar);
     archive.set_preserve_ownerships(owners);
-    let (mut directories, mut skipped) = (Vec::new(), Vec::new());
+    let mut directories = Vec::new();
+    let mut skipped = Vec::new();
     let mut root_is_link = false;
     for entry in archive.entries()? {
         let mut entry = entry?;
@@ -41,9 +42,10 @@ pub(super) fn unpack(
         if !relative.as_os_str().is_empty() {
             check_inside(to, &to.join(&relative))?;
         }
-        let at = match relative.as_os_str().is_empty() {
-            true => to.to_owned(),
-            false => to.join(&relative),
+        let at = if relative.as_os_str().is_empty() {
+            to.to_owned()
+        } else {
+            to.join(&relative)
         };
         match entry.header().entry_type() {
             EntryType::Directory => {
@@ -55,9 +57,10 @@ pub(super) fn unpack(
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 // The destination may be a device or a symbolic link. Write to it instead of
                 // replacing it.
-                match at == to && fs::symlink_metadata(to).is_ok() {
-                    true => fill(&mut entry, to)?,
-                    false => drop(entry.unpack(&at)?),
+                if at == to && fs::symlink_metadata(to).is_ok() {
+                    fill(&mut entry, to)?
+                } else {
+                    drop(entry.unpack(&at)?)
                 }
             }
             EntryType::Symlink => drop(entry.unpack(&at)?),
@@ -113,15 +116,14 @@ fn below(path: &Path, root: &str) -> io::Result<PathBuf> {
 /// Rejects a path that escapes `to` through a symbolic link.
 fn check_inside(to: &Path, path: &Path) -> io::Result<()> {
     let directory = path.parent().unwrap_or(to).canonicalize()?;
-    match directory.starts_with(to.canonicalize()?) {
-        true => Ok(()),
-        false => {
-            let message = format!(
-                "unsafe archive: {} leaves the destination through a symbolic link",
-                path.display()
-            );
-            Err(io::Error::other(message))
-        }
+    if directory.starts_with(to.canonicalize()?) {
+        Ok(())
+    } else {
+        let message = format!(
+            "unsafe archive: {} leaves the destination through a symbolic link",
+            path.display()
+        );
+        Err(io::Error::other(message))
     }
 }
 
@@ -255,7 +257,8 @@ mod tests {
     #[test]
     fn an_existing_file_is_overwritten_in_place() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, link) = (directory.path().join("file"), directory.path().join("link"));
+        let file = directory.path().join("file");
+        let link = directory.path().join("link");
         fs::write(&file, "former text").unwrap();
         std::os::unix::fs::symlink(&file, &link).unwrap();
         let tar = tar(&[("hosts", EntryType::Regular, "new")]);

@@ -35,7 +35,8 @@ impl DisruptionFlags {
         if let Some(waits) = self.no_preempt {
             spec.swarmr.get_or_insert_default().preempt = waits.then_some(false);
         }
-        let (min, max) = (self.min_available.as_ref(), self.max_unavailable.as_ref());
+        let min = self.min_available.as_ref();
+        let max = self.max_unavailable.as_ref();
         let amounts = [min, max].into_iter().flatten();
         let mut budget = match amounts.filter(|it| it.0.is_some()).count() {
             _ if min.is_none() && max.is_none() => return Ok(()),

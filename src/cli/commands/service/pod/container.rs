@@ -142,7 +142,8 @@ impl ContainerOption {
         let Some(place) = containers.iter().position(|it| it.name == self.container) else {
             return Err(self.unknown_container(containers));
         };
-        let (container, flags) = (&mut containers[place], &self.flags);
+        let container = &mut containers[place];
+        let flags = &self.flags;
         container.role = flags.role.unwrap_or(container.role);
         if let Some(names) = &flags.wait_for {
             let names = names.split(',').filter(|name| !name.is_empty());
@@ -178,10 +179,12 @@ impl ContainerOption {
 
     fn unknown_container(&self, containers: &[TaskContainer]) -> Failure {
         let names: Vec<&str> = containers.iter().map(|it| it.name.as_str()).collect();
-        let (text, name) = (&self.text, &self.container);
-        let known = match names.is_empty() {
-            true => "The service has none".to_owned(),
-            false => format!("The service has: {}", names.join(", ")),
+        let text = &self.text;
+        let name = &self.container;
+        let known = if names.is_empty() {
+            "The service has none".to_owned()
+        } else {
+            format!("The service has: {}", names.join(", "))
         };
         Failure::usage(format!(
             "--container-opt {text}: there is no sidecar {name}"

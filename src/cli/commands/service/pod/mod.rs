@@ -169,7 +169,8 @@ impl PodRemovals {
             return Ok(());
         }
         for text in &self.slot_volume_rm {
-            let (name, target) = (text.clone(), text.clone());
+            let name = text.clone();
+            let target = text.clone();
             let gone = SlotVolume { name, target }.mount(&spec.name);
             let mounts = &mut spec.task_template.container_spec.mounts;
             remove_matching(mounts, "slot-volume", text, |mount| {

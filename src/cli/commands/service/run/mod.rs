@@ -64,11 +64,13 @@ pub(crate) async fn run(context: &Context, mut args: RunArgs) -> Result<(), Fail
     let urls: Vec<String> = spec.routes().iter().map(|it| routing.url(it)).collect();
     let is_scaled_to_zero = spec.replicas() == Some(0) && spec.autoscale().is_none();
 
-    let (is_dry, flags) = (args.service.dry_run, &args.service.progress);
+    let is_dry = args.service.dry_run;
+    let flags = &args.service.progress;
     let reporter = StandardError(context);
-    let mut journal = match is_dry {
-        true => ChangeLog::new(context, DeployMode::DryRun, false),
-        false => ChangeLog::new(&reporter, DeployMode::Apply, flags.is_quiet()),
+    let mut journal = if is_dry {
+        ChangeLog::new(context, DeployMode::DryRun, false)
+    } else {
+        ChangeLog::new(&reporter, DeployMode::Apply, flags.is_quiet())
     };
     let deployed = deploy(context, spec, &files, existing.as_ref(), &mut journal).await;
     if is_dry {
@@ -214,10 +216,8 @@ async fn wait(
         let operation = deployed
             .before
             .map_or(Operation::create(), Operation::update);
-        let (operation, flags) = (
-            operation.failing_on_crash_loop(),
-            flags.or_timeout(TASKS_TIMEOUT),
-        );
+        let operation = operation.failing_on_crash_loop();
+        let flags = flags.or_timeout(TASKS_TIMEOUT);
         progress::wait(context, &deployed.name, operation, &flags).await?;
     }
     if !has_backends {

@@ -39,11 +39,14 @@ pub(super) fn check_replaceable(
             .next("Change it with \"swarmr stack deploy\", or choose another --name."));
     }
     let running = image::repository(&existing.task_template.container_spec.image);
-    let reason = match existing.labels.contains_key(CREATED_BY_RUN) {
-        _ if is_named => return Ok(()),
-        true if running == image::repository(reference) => return Ok(()),
-        true => format!("runs another image, {running}"),
-        false => "was not created by \"swarmr run\"".to_owned(),
+    let reason = if is_named {
+        return Ok(());
+    } else if !existing.labels.contains_key(CREATED_BY_RUN) {
+        "was not created by \"swarmr run\"".to_owned()
+    } else if running == image::repository(reference) {
+        return Ok(());
+    } else {
+        format!("runs another image, {running}")
     };
     let message = format!("service {name} already exists and {reason}");
     Err(Failure::new(Exit::Conflict, message).next(format!(

@@ -34,20 +34,21 @@ pub(super) async fn request(addresses: &[String], url: &str) -> Result<(), Strin
     let stream = connect(addresses, port).await?;
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
     let exchange = async {
-        match is_tls {
+        if is_tls {
             // This host may not trust a private CA that the route's clients do.
-            true => get(unverified_tls::connect(stream, host).await?, &url).await,
-            false => get(stream, &url).await,
+            get(unverified_tls::connect(stream, host).await?, &url).await
+        } else {
+            get(stream, &url).await
         }
     };
     match timeout(RESPONSE_TIMEOUT, exchange).await {
-        Ok(Ok(response)) => judge(&response),
+        Ok(Ok(response)) => evaluate(&response),
         Ok(Err(error)) => Err(format!("the request failed: {error}")),
         Err(_) => Err(format!("none within {} s", RESPONSE_TIMEOUT.as_secs())),
     }
 }
 
-fn judge(response: &Parts) -> Result<(), String> {
+fn evaluate(response: &Parts) -> Result<(), String> {
     let marks = response.headers.get_all("proxy-status");
     let is_from_proxy = marks.iter().any(|it| it.as_bytes().starts_with(b"swarmr"));
     let status = response.status;
@@ -109,7 +110,8 @@ mod tests {
 
     /// Responds with `head`, and returns the request's head.
     async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, head: &str) -> String {
-        let (mut stream, mut asked) = (BufReader::new(stream), String::new());
+        let mut stream = BufReader::new(stream);
+        let mut asked = String::new();
         while stream.read_line(&mut asked).await.unwrap() > 2 {}
         let response = format!("HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n");
         stream.write_all(response.as_bytes()).await.unwrap();
@@ -121,10 +123,8 @@ mod tests {
     async fn only_a_response_from_a_working_route_counts() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (addresses, url) = (
-            ["127.0.0.1".to_owned()],
-            format!("http://*.a.test:{port}/api"),
-        );
+        let addresses = ["127.0.0.1".to_owned()];
+        let url = format!("http://*.a.test:{port}/api");
         for (head, is_ready) in [
             ("200 OK", true),
             ("404 Not Found", true),

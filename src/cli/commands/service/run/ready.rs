@@ -83,7 +83,8 @@ async fn check(
     if routes.is_empty() {
         return Err(Failure::error("the service no longer has a route"));
     }
-    let (mut lines, mut missing) = (Vec::new(), None);
+    let mut lines = Vec::new();
+    let mut missing = None;
     for route in routes {
         let obstacle = match route.certificate.as_ref().filter(|it| !is_usable(it)) {
             Some(certificate) => {
@@ -98,7 +99,8 @@ async fn check(
                     )));
                 }
                 let error = certificate.error.iter().map(|error| format!(": {error}"));
-                let (state, error) = (route::certificate(certificate), error.collect::<String>());
+                let state = route::certificate(certificate);
+                let error = error.collect::<String>();
                 Some(format!(
                     "waiting for the certificate, which is {state}{error}"
                 ))

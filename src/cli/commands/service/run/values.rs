@@ -27,9 +27,10 @@ pub(crate) fn file(text: &str) -> Result<FileOption, ParseError> {
     }
     Ok(FileOption {
         source: source.into(),
-        target: match target.ends_with('/') {
-            true => format!("{target}{}", name.to_string_lossy()),
-            false => target.to_owned(),
+        target: if target.ends_with('/') {
+            format!("{target}{}", name.to_string_lossy())
+        } else {
+            target.to_owned()
         },
     })
 }
@@ -49,9 +50,10 @@ pub(crate) fn volume(text: &str) -> Result<Mount, ParseError> {
     }
     let is_path = source.starts_with(['.', '~']) || source.contains('/');
     // The paths are set afterwards, so that they need no quoting.
-    let mut long = match is_path {
-        true => "type=bind,source=/,target=/".to_owned(),
-        false => "type=volume,target=/".to_owned(),
+    let mut long = if is_path {
+        "type=bind,source=/,target=/".to_owned()
+    } else {
+        "type=volume,target=/".to_owned()
     };
     for option in options.split(',').filter(|option| !option.is_empty()) {
         let field = match (option, is_path) {
@@ -104,13 +106,14 @@ pub(crate) fn restart(text: &str) -> Result<Restart, ParseError> {
 
 /// Refuses what would be read as another part of a route. The route's parser checks the rest.
 pub(super) fn host(text: &str) -> Result<String, ParseError> {
-    match text.contains(['/', '=', ',']) {
-        false => Ok(text.to_owned()),
-        true => Err(ParseError::new(
+    if text.contains(['/', '=', ',']) {
+        Err(ParseError::new(
             "host",
             text,
             "a host name such as shop.example.com; for a path or options, use --route",
-        )),
+        ))
+    } else {
+        Ok(text.to_owned())
     }
 }
 

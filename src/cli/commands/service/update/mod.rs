@@ -272,9 +272,10 @@ impl UpdateArgs {
     /// Returns the query that stops a forced update from resolving the tag, if the flags already
     /// determine the image.
     fn query(&self) -> &'static [(&'static str, &'static str)] {
-        match self.force && (self.image.is_some() || self.common.no_resolve_image) {
-            true => &[("keepImage", "true")],
-            false => &[],
+        if self.force && (self.image.is_some() || self.common.no_resolve_image) {
+            &[("keepImage", "true")]
+        } else {
+            &[]
         }
     }
 

@@ -151,11 +151,12 @@ pub(crate) async fn container(
 /// Rejects raw semicolons. Older engines treat them as separators, and would see parameters that were
 /// not authorized.
 fn parse_query(text: Option<&str>) -> Result<Query, ApiError> {
-    match text.is_some_and(|text| text.contains(';')) {
-        true => Err(ApiError::bad_request(
+    if text.is_some_and(|text| text.contains(';')) {
+        Err(ApiError::bad_request(
             "the query string contains a semicolon; encode it as %3B",
-        )),
-        false => Ok(Query::parse(text)),
+        ))
+    } else {
+        Ok(Query::parse(text))
     }
 }
 
@@ -163,11 +164,12 @@ fn parse_query(text: Option<&str>) -> Result<Query, ApiError> {
 fn refuse_form(headers: &HeaderMap) -> Result<(), ApiError> {
     let kind = headers.get(CONTENT_TYPE);
     let kind = kind.map(|kind| String::from_utf8_lossy(kind.as_bytes()).to_lowercase());
-    match kind.is_some_and(|kind| kind.contains("form-")) {
-        true => Err(ApiError::bad_request(
+    if kind.is_some_and(|kind| kind.contains("form-")) {
+        Err(ApiError::bad_request(
             "form data is not supported; send a JSON body and put parameters in the query string",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
@@ -176,11 +178,12 @@ fn refuse_form(headers: &HeaderMap) -> Result<(), ApiError> {
 fn refuse_upgrade(headers: &HeaderMap, look: BodyCheck) -> Result<(), ApiError> {
     let mut req = headers.get_all(UPGRADE).iter();
     let is_stream = matches!(look, BodyCheck::Container | BodyCheck::Exec);
-    match req.all(|to| is_stream && to.as_bytes().eq_ignore_ascii_case(b"tcp")) {
-        true => Ok(()),
-        false => Err(ApiError::bad_request(
+    if req.all(|to| is_stream && to.as_bytes().eq_ignore_ascii_case(b"tcp")) {
+        Ok(())
+    } else {
+        Err(ApiError::bad_request(
             "a connection can only be upgraded to tcp, to attach to a container or an exec session",
-        )),
+        ))
     }
 }
 

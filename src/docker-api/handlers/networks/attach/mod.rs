@@ -55,9 +55,10 @@ pub(crate) async fn create_container(api: &Api, mut req: BufferedRequest) -> Han
             reserved.push(attachment);
         }
     }
-    let deferred = match engine_version < PER_NETWORK_SETTINGS {
-        true => body.split_off_secondary_endpoints(),
-        false => Vec::new(),
+    let deferred = if engine_version < PER_NETWORK_SETTINGS {
+        body.split_off_secondary_endpoints()
+    } else {
+        Vec::new()
     };
     if reserved.is_empty() && deferred.is_empty() {
         return Ok(api.engine.pass(&req).await?);
@@ -95,39 +96,37 @@ pub(crate) async fn connect(api: &Api, req: &BufferedRequest, name: &str) -> Han
     };
     let container = field(&body, "Container").and_then(Value::as_str);
     let container = container.unwrap_or_default();
-    let response = match is_disconnect {
-        true => {
-            let catalog = Catalog::cached(api);
-            let network = match is_engine_network(api, name).await {
-                true => None,
-                false => catalog.find(name)?,
-            };
-            let Some(network) = network else {
-                return pass_to_engine(api, req, name).await;
-            };
-            refuse_task(api, container).await?;
-            let request = post(req.version, &network.engine_name(), "disconnect", &body);
-            let response = api.engine.pass(&request).await?;
-            refresh(api).await;
-            response
+    let response = if is_disconnect {
+        let catalog = Catalog::cached(api);
+        let network = if is_engine_network(api, name).await {
+            None
+        } else {
+            catalog.find(name)?
+        };
+        let Some(network) = network else {
+            return pass_to_engine(api, req, name).await;
+        };
+        refuse_task(api, container).await?;
+        let request = post(req.version, &network.engine_name(), "disconnect", &body);
+        let response = api.engine.pass(&request).await?;
+        refresh(api).await;
+        response
+    } else {
+        let mut endpoint = field(&body, "EndpointConfig").cloned().unwrap_or_default();
+        if !text(&endpoint, &["MacAddress"]).is_empty() {
+            let gap = Gap::new(req.version, api.engine.newest_version().await?);
+            gap.require(PER_NETWORK_SETTINGS.minor, "EndpointConfig.MacAddress")?;
         }
-        false => {
-            let mut endpoint = field(&body, "EndpointConfig").cloned().unwrap_or_default();
-            if !text(&endpoint, &["MacAddress"]).is_empty() {
-                let gap = Gap::new(req.version, api.engine.newest_version().await?);
-                gap.require(PER_NETWORK_SETTINGS.minor, "EndpointConfig.MacAddress")?;
-            }
-            let Some(attachment) = reserve(api, name, Some(&endpoint)).await? else {
-                return pass_to_engine(api, req, name).await;
-            };
-            refuse_task(api, container).await?;
-            fill_endpoint(&mut endpoint, &attachment, true);
-            let body = json!({"Container": container, "EndpointConfig": endpoint});
-            let request = post(req.version, &attachment.engine_name, "connect", &body);
-            let response = api.engine.pass(&request).await?;
-            refresh(api).await;
-            response
-        }
+        let Some(attachment) = reserve(api, name, Some(&endpoint)).await? else {
+            return pass_to_engine(api, req, name).await;
+        };
+        refuse_task(api, container).await?;
+        fill_endpoint(&mut endpoint, &attachment, true);
+        let body = json!({"Container": container, "EndpointConfig": endpoint});
+        let request = post(req.version, &attachment.engine_name, "connect", &body);
+        let response = api.engine.pass(&request).await?;
+        refresh(api).await;
+        response
     };
     Ok(response)
 }

@@ -277,7 +277,9 @@ fn outcome(world: &World, service: ServiceId) -> String {
             let image = found
                 .spec_at(task.spec_version)
                 .map(|spec| &spec.task_template.container_spec.image);
-            let (slot, state, restarts) = (task.slot, task.status.state, &task.restarts);
+            let slot = task.slot;
+            let state = task.status.state;
+            let restarts = &task.restarts;
             let counts = (restarts.count, restarts.streak);
             format!("{slot} {image:?} {:?} {state:?} {counts:?}", task.desired)
         })
@@ -326,7 +328,8 @@ fn even(world: &World, service: ServiceId) {
                 .count()
         })
         .collect();
-    let (most, least) = (counts.iter().max(), counts.iter().min());
+    let most = counts.iter().max();
+    let least = counts.iter().min();
     assert!(
         most.zip(least)
             .is_some_and(|(most, least)| most - least <= 1),

@@ -71,10 +71,8 @@ pub(super) fn comes_to_rest(world: &World) {
         let may_stay = waiting || held || service.spec.schedule().is_some();
         let template = |version| service.spec_at(version).map(|spec| &spec.task_template);
         for task in live(&world.state, service.id) {
-            let (has, wanted) = (
-                template(task.spec_version),
-                Some(&service.spec.task_template),
-            );
+            let has = template(task.spec_version);
+            let wanted = Some(&service.spec.task_template);
             let same = has.map(|has| &has.container_spec) == wanted.map(|it| &it.container_spec);
             assert!(may_stay || same, "an old task stays: {task:#?}");
         }
@@ -115,8 +113,8 @@ pub(super) fn reasons_are_the_nodes_own(world: &World) {
                 let first = verdict.obstacles.first().expect("no node can run it");
                 *counts.entry(first.rejection()).or_default() += 1;
             }
-            let said: BTreeMap<NodeRejection, u64> = reasons.iter().copied().collect();
-            assert_eq!(counts, said, "{waiting:#?}");
+            let message: BTreeMap<NodeRejection, u64> = reasons.iter().copied().collect();
+            assert_eq!(counts, message, "{waiting:#?}");
         }
     }
 }

@@ -42,7 +42,8 @@ fn machine(cpus: i64, memory_gib: i64) -> Machine {
 /// Progressive filling: the user with the lowest weighted dominant share whose task still fits gets
 /// one more. Each user is a weight, and a task's CPUs and memory.
 fn progressive_filling(users: &[(i64, i64, i64)], cpus: i64, memory: i64) -> Vec<i64> {
-    let (mut tasks, mut free) = (vec![0; users.len()], (cpus, memory));
+    let mut tasks = vec![0; users.len()];
+    let mut free = (cpus, memory);
     loop {
         // Scaled to whole numbers. No weight exceeds 4.
         let share = |n: &usize| {

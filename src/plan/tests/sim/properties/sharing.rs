@@ -79,8 +79,10 @@ fn service() -> impl Strategy<Value = Step> {
                 is_replicated || (shape.job.is_none() && !strategy.starts_with("ordered"));
             let strategy = if has_strategy { strategy } else { "" };
             if !strategy.is_empty() {
-                (shape.start_first, shape.strict) = (false, false);
-                (shape.parallelism, shape.steps) = (1, "");
+                shape.start_first = false;
+                shape.strict = false;
+                shape.parallelism = 1;
+                shape.steps = "";
             }
             shape.cpus = cpus;
             let mut words = shape.words();
@@ -147,7 +149,8 @@ impl World {
 /// No task stays on a node that evicts it, and no slot of an ordered service runs two containers.
 /// Only draining a node that is down declares its containers gone.
 fn tasks_are_where_they_may_be(world: &World, declared_gone: &mut BTreeSet<TaskId>) {
-    let (state, mut running) = (&world.state, BTreeMap::new());
+    let state = &world.state;
+    let mut running = BTreeMap::new();
     for service in state.services() {
         for task in state.tasks_of(service.id) {
             let Some(node) = task.node.and_then(|node| state.node(node)) else {
@@ -204,7 +207,8 @@ fn run(seed: u64, nodes: usize, first: &[Step], steps: &[Step]) {
         let preempts = |change: &&Change| matches!(change, Change::Preempt { .. });
         counted.set(counted.get() + plan.changes.iter().filter(preempts).count());
     }));
-    let (mut jobs, mut declared_gone) = (Jobs::default(), BTreeSet::new());
+    let mut jobs = Jobs::default();
+    let mut declared_gone = BTreeSet::new();
     let mut check = |world: &World| {
         no_overcommitment(world);
         jobs.check(world);

@@ -52,7 +52,9 @@ fn extended(extension: Extension) -> ServiceSpec {
 
 /// Allocates tasks of a spec until none fits. Returns each allocation, and why the next one failed.
 fn fill(spec: &ServiceSpec) -> (Vec<Claims>, Vec<String>) {
-    let (node, mut taken, mut given) = (node(), ClaimedResources::default(), Vec::new());
+    let node = node();
+    let mut taken = ClaimedResources::default();
+    let mut given = Vec::new();
     for _ in 0..10 {
         match ResourceRequest::of(spec).claim(&node, &taken) {
             Ok(claims) => {
@@ -177,7 +179,8 @@ fn device_requested_by_id_or_path_is_assigned() {
 #[test]
 fn claims_exceed_a_node_that_loses_resources() {
     let spec = reserving(vec![GenericResource::discrete("ssd", 3)]);
-    let (mut node, mut taken) = (node(), ClaimedResources::default());
+    let mut node = node();
+    let mut taken = ClaimedResources::default();
     let claims = ResourceRequest::of(&spec).claim(&node, &taken).unwrap();
     taken.add(&claims);
     assert!(!taken.exceeds(&claims, &node));

@@ -27,7 +27,7 @@ fn hosts_run_engines_that_a_client_on_the_wire_can_reach() -> Result<()> {
         assert_eq!(host.containers(None)?, ["web"]);
     }
     let other = hosts[1].address().to_string();
-    let said = hosts[0].docker(&[
+    let output = hosts[0].docker(&[
         "run",
         "--rm",
         IMAGE_TOOLS,
@@ -35,7 +35,7 @@ fn hosts_run_engines_that_a_client_on_the_wire_can_reach() -> Result<()> {
         "-qO-",
         &format!("http://{other}:8080/"),
     ])?;
-    assert!(said.ok()?.contains("version=1"));
+    assert!(output.ok()?.contains("version=1"));
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use testhosts::{Probe, quantile};
 
-use crate::stage::{PATIENCE, Stage, Tasks};
+use crate::stage::{Stage, Tasks, WAIT_LIMIT};
 
 /// Length of one sample.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -99,7 +99,8 @@ impl<'a> Course<'a> {
     /// number of running tasks last changed, if it did.
     pub(crate) fn send(&mut self, per_second: u32, time: Duration) -> Result<Option<Duration>> {
         self.probe.set_rate(per_second);
-        let (begin, end) = (Instant::now(), self.due + time);
+        let begin = Instant::now();
+        let end = self.due + time;
         let mut changed = None;
         while self.due < end {
             changed = self.sample()?.or(changed);
@@ -110,10 +111,11 @@ impl<'a> Course<'a> {
     /// Stops sending and waits until no task is left. Returns how long that took.
     pub(crate) fn rest(&mut self) -> Result<Duration> {
         self.probe.set_rate(0);
-        let (begin, mut changed) = (Instant::now(), None);
+        let begin = Instant::now();
+        let mut changed = None;
         while self.tasks.wanted + self.tasks.running > 0 {
             ensure!(
-                begin.elapsed() < PATIENCE,
+                begin.elapsed() < WAIT_LIMIT,
                 "there are no requests, but there are still {:?}",
                 self.tasks
             );

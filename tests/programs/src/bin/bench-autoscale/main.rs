@@ -36,8 +36,8 @@ fn run(options: &Options) -> Result<()> {
         outcome.add_samples(&mut report);
     } else {
         println!("{}", table::draw(&outcome.samples, &outcome.notes));
-        for (when, said) in &outcome.explained {
-            println!("`swarmr service explain web` {when}:\n{said}\n");
+        for (when, output) in &outcome.explained {
+            println!("`swarmr service explain web` {when}:\n{output}\n");
         }
     }
     print!("{}", report.text(options.json));

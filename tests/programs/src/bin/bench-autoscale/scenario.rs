@@ -29,7 +29,8 @@ pub(crate) struct Outcome {
 pub(crate) fn play(stage: &Stage) -> Result<Outcome> {
     let seconds = Duration::from_secs;
     let mut course = Course::start(stage, CALM)?;
-    let (mut up, mut down) = (Vec::new(), Vec::new());
+    let mut up = Vec::new();
+    let mut down = Vec::new();
     course.note("calm");
     course.send(CALM, seconds(12))?;
     course.note("steps");

@@ -17,7 +17,7 @@ pub(crate) const MOST: usize = 10;
 const WINDOW_S: u64 = 15;
 
 /// Timeout for any condition that is waited for.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(90);
 /// Timeout for one response from a manager.
 const ANSWER: Duration = Duration::from_secs(2);
 /// Timeout for a response from a service that is scaled to zero.
@@ -55,7 +55,7 @@ impl Stage {
         for host in self.hosts.iter().skip(1) {
             swarmr(host, &["swarm", "join", "--token", &token, &manager])?;
         }
-        eventually("the managers are stable", PATIENCE, || {
+        eventually("the managers are stable", WAIT_LIMIT, || {
             let managers = usize::from(HOSTS);
             let api = first.swarmr_api()?.within(ANSWER);
             api.at_rest(managers, managers)
@@ -72,9 +72,9 @@ impl Stage {
         })?;
         let first = &self.hosts[0];
         first.create_web(1)?;
-        Apps::new(self.hosts.iter(), 80).wait(1, PATIENCE)?;
+        Apps::new(self.hosts.iter(), 80).wait(1, WAIT_LIMIT)?;
         for port in self.ports() {
-            eventually("the published port answers", PATIENCE, || {
+            eventually("the published port answers", WAIT_LIMIT, || {
                 self.hosts.client().get(port, "/", ANSWER)
             })?;
         }
@@ -101,9 +101,9 @@ impl Stage {
 
     /// Returns the task counts from the first manager that responds.
     pub(crate) fn tasks(&self) -> Result<Tasks> {
-        eventually("a manager returns the service", PATIENCE, || {
-            let said = self.hosts.iter().find_map(|host| tasks_by(host).ok());
-            said.context("none does")
+        eventually("a manager returns the service", WAIT_LIMIT, || {
+            let output = self.hosts.iter().find_map(|host| tasks_by(host).ok());
+            output.context("none does")
         })
     }
 
@@ -115,7 +115,7 @@ impl Stage {
     /// Kills the leader's daemon while tasks are being added, and restarts it as systemd would.
     /// Returns the time of the kill.
     pub(crate) fn lose_leader(&self) -> Result<Instant> {
-        eventually("tasks are added", PATIENCE, || {
+        eventually("tasks are added", WAIT_LIMIT, || {
             let tasks = self.tasks()?;
             ensure!(tasks.running < tasks.wanted, "{tasks:?}");
             Ok(())
@@ -133,7 +133,7 @@ impl Stage {
     /// Waits until the service has no container, then sends a request. Returns how long the client
     /// waited.
     pub(crate) fn wake(&self) -> Result<Duration> {
-        Apps::new(self.hosts.iter(), 80).wait(0, PATIENCE)?;
+        Apps::new(self.hosts.iter(), 80).wait(0, WAIT_LIMIT)?;
         let port = SocketAddr::from((self.hosts[0].address(), WEB_PORT));
         let begin = Instant::now();
         let reply = self.hosts.client().get(port, "/", AWAKE_WITHIN)?;

@@ -50,10 +50,8 @@ fn line(sample: &Sample) -> String {
 fn curve(sample: &Sample) -> String {
     let needed = (sample.load() / f64::from(PER_TASK)).ceil() as usize;
     let running = sample.tasks.running;
-    let (missing, idle) = (
-        needed.saturating_sub(running),
-        running.saturating_sub(needed),
-    );
+    let missing = needed.saturating_sub(running);
+    let idle = running.saturating_sub(needed);
     "#".repeat(needed.min(running)) + &".".repeat(missing) + &"o".repeat(idle)
 }
 

@@ -30,7 +30,9 @@ impl Connects {
             // Two threads per host, so that one hanging attempt does not hide the next.
             for _ in 0..2 {
                 let target = SocketAddr::from((host.address(), WEB_PORT));
-                let (lost, stop, pid) = (lost.clone(), stop.clone(), client.network_pid());
+                let lost = lost.clone();
+                let stop = stop.clone();
+                let pid = client.network_pid();
                 threads.push(thread::spawn(move || {
                     let attempts = || {
                         attempt_until(&stop, target, &lost);

@@ -136,7 +136,7 @@ fn round(stage: &Stage, victim: Victim, times: &mut Times) -> Result<()> {
     let begin = Instant::now();
     let cut = SystemTime::now();
     lost.power_off()?;
-    let end = apps.wait(stage.tasks(), stage::PATIENCE)?;
+    let end = apps.wait(stage.tasks(), stage::WAIT_LIMIT)?;
     thread::sleep(Duration::from_millis(1_500));
     let replaced = end - begin;
     let out = connects.last_lost(begin)?.saturating_duration_since(begin);

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::json;
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1, Setup, eventually};
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(90);
 const HOSTS: u8 = 4;
 /// Index of the only worker, which is the last host.
 const WORKER: usize = 3;
@@ -89,7 +89,7 @@ impl Stage {
     }
 
     fn leader(&self, by: &Host) -> Result<String> {
-        eventually("a leader is elected", PATIENCE, || {
+        eventually("a leader is elected", WAIT_LIMIT, || {
             let format = "{{.Hostname}} {{.ManagerStatus}}";
             let nodes = swarmr(by, &["node", "ls", "--format", format])?;
             let leads = |line: &str| line.strip_suffix(" Leader").map(str::to_owned);
@@ -112,7 +112,7 @@ impl Stage {
     }
 
     fn ready(&self, by: &Host) -> Result<()> {
-        eventually("all nodes are ready", PATIENCE, || {
+        eventually("all nodes are ready", WAIT_LIMIT, || {
             let states = swarmr(by, &["node", "ls", "--format", "{{.Status}}"])?;
             let ready = states.lines().filter(|state| *state == "Ready").count();
             ensure!(ready == usize::from(HOSTS), "{states}");
@@ -122,7 +122,7 @@ impl Stage {
 
     /// Waits until each host has a task, and all hosts serve.
     fn spread(&self, by: &Host) -> Result<()> {
-        eventually("each host has a task", PATIENCE, || {
+        eventually("each host has a task", WAIT_LIMIT, || {
             let each = self
                 .hosts
                 .iter()
@@ -135,7 +135,7 @@ impl Stage {
             ensure!(each.iter().all(|count| *count == 1), "{each:?}");
             Ok(())
         })?;
-        Apps::new(self.hosts.iter(), 80).wait(TASKS, PATIENCE)?;
+        Apps::new(self.hosts.iter(), 80).wait(TASKS, WAIT_LIMIT)?;
         // Allow for two of the 250 ms periods in which the kernels of new neighbours are probed,
         // and for their answers.
         thread::sleep(Duration::from_secs(3));

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 use testhosts::{Host, eventually};
 
-use crate::stage::PATIENCE;
+use crate::stage::WAIT_LIMIT;
 
 const DAY_S: f64 = 86_400.0;
 
@@ -39,7 +39,7 @@ impl Steps {
         let task = task.as_str().context("a container of no task")?;
         let path = format!("/tasks/{task}");
         // Not every host is a manager.
-        let task = eventually("a manager lists the task", PATIENCE, || {
+        let task = eventually("a manager lists the task", WAIT_LIMIT, || {
             let mut answers = hosts.iter().map(|host| host.swarmr_api()?.get(&path));
             answers.find_map(Result::ok).context("none does")
         })?;

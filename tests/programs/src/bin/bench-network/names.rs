@@ -153,7 +153,8 @@ fn start_container(host: &Host) -> Result<String> {
 
 /// Returns the server's CPU time per query, in microseconds.
 fn ask(host: &Host, server: Server, container: &str, asked: &Path) -> Result<f64> {
-    let (address, port) = (server.address(), server.port());
+    let address = server.address();
+    let port = server.port();
     let asked = asked.display();
     let dnsperf = |seconds: &str| {
         let enter = match server {
@@ -179,11 +180,11 @@ fn ask(host: &Host, server: Server, container: &str, asked: &Path) -> Result<f64
 }
 
 /// Parses the number of completed queries from dnsperf's output.
-fn completed(said: &str) -> Result<f64> {
-    let mut lines = said.lines().map(str::trim);
+fn completed(output: &str) -> Result<f64> {
+    let mut lines = output.lines().map(str::trim);
     let line = lines.find_map(|line| line.strip_prefix("Queries completed:"));
     let count = line.and_then(|rest| rest.split_whitespace().next());
     let count: f64 = count.context("dnsperf printed no query count")?.parse()?;
-    ensure!(count > 0.0, "no query was answered: {said}");
+    ensure!(count > 0.0, "no query was answered: {output}");
     Ok(count)
 }

@@ -20,7 +20,7 @@ pub(crate) const OTHERS: u64 = 50;
 const TASKS_OF_OTHERS: u64 = LARGE_TASKS / OTHERS;
 
 /// Timeout for all tasks to run, and for any other condition.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(120);
 /// Time for the cluster to become idle after a change.
 const REST: Duration = Duration::from_secs(5);
 
@@ -57,7 +57,7 @@ pub(crate) fn create_with(api: &Api, name: &str, tasks: u64, task: &Value) -> Re
 
 /// Waits until `tasks` tasks are running and the cluster is idle.
 pub(crate) fn all_run(api: &Api, tasks: u64) -> Result<()> {
-    eventually("all tasks run", PATIENCE, || {
+    eventually("all tasks run", WAIT_LIMIT, || {
         let services = api.get("/services?status=true")?;
         let services = services.as_array().context("no list of services")?;
         let running = services

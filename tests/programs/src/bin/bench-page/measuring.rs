@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, Process, Report, Sleepers, eventually};
 
-use crate::cluster::{PATIENCE, all_run, create_with, id};
+use crate::cluster::{WAIT_LIMIT, all_run, create_with, id};
 
 const TASKS: usize = 1_000;
 /// Interval between memory samples.
@@ -33,7 +33,8 @@ pub(crate) fn measure(swarmr: &Path, time: Duration, report: &mut Report) -> Res
 /// node's tasks have no process to measure.
 fn begin(nodes: &Local, sleepers: &Sleepers) -> Result<()> {
     let api = nodes[0].api();
-    let (measuring, other) = (id(&nodes[1])?, id(&nodes[2])?);
+    let measuring = id(&nodes[1])?;
+    let other = id(&nodes[2])?;
     for (number, process) in sleepers.pids().into_iter().enumerate() {
         for (process, node) in [(process, &measuring), (0, &other)] {
             let task = json!({
@@ -55,12 +56,12 @@ fn begin(nodes: &Local, sleepers: &Sleepers) -> Result<()> {
             sleepers.contain(process.try_into()?, container)?;
         }
     }
-    eventually("all are measured", PATIENCE, || {
+    eventually("all are measured", WAIT_LIMIT, || {
         let load = api.get("/swarmr/v1/load")?;
         let tasks = load["Tasks"].as_array().into_iter().flatten();
         let is_known = |task: &&Value| {
             let figures = ["Cores", "MemoryBytes", "ReceivedBytesPerS"];
-            figures.iter().all(|figure| task[*figure].is_number())
+            figures.iter().all(|value| task[*value].is_number())
         };
         let measured = tasks.filter(is_known).count();
         ensure!(measured == TASKS, "{measured} of {TASKS}");
@@ -71,11 +72,14 @@ fn begin(nodes: &Local, sleepers: &Sleepers) -> Result<()> {
 /// Returns how much more `one` uses than `other`: percent of a core, and MiB for each sample.
 fn compare(one: &LocalNode, other: &LocalNode, time: Duration) -> Result<(f64, Vec<f64>)> {
     let both = || {
-        let (one, other) = (one.process(), other.process());
+        let one = one.process();
+        let other = other.process();
         one.zip(other).context("a daemon has ended")
     };
     let cpu = |(one, other): &(Process, Process)| one.cpu.as_secs_f64() - other.cpu.as_secs_f64();
-    let (begun, before, mut memory) = (Instant::now(), cpu(&both()?), Vec::new());
+    let begun = Instant::now();
+    let before = cpu(&both()?);
+    let mut memory = Vec::new();
     while begun.elapsed() < time {
         thread::sleep(LOOK_EVERY);
         let (one, other) = both()?;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testhosts::http::Api;
 use testhosts::{Browser, Local, eventually};
 
-use crate::cluster::{LARGE, LARGE_TASKS, OTHERS, PATIENCE, create, id};
+use crate::cluster::{LARGE, LARGE_TASKS, OTHERS, WAIT_LIMIT, create, id};
 
 /// Time for the previous change and its consequences to propagate.
 const CALM: Duration = Duration::from_secs(1);
@@ -80,7 +80,8 @@ impl Sight {
 
 /// Opens each view and makes `changes` changes in sequence. Returns how long each took to appear.
 pub(crate) fn follow(nodes: &Local, changes: usize) -> Result<Vec<Duration>> {
-    let (api, node) = (nodes[0].api(), id(&nodes[1])?);
+    let api = nodes[0].api();
+    let node = id(&nodes[1])?;
     let browser = Browser::open(&[])?;
     let base = browser.enter(&nodes[0], "http://")?;
     let mut took = Vec::new();
@@ -107,7 +108,7 @@ pub(crate) fn follow(nodes: &Local, changes: usize) -> Result<Vec<Duration>> {
 
 /// Updates an object's spec. On a version conflict, reads it again and retries.
 fn update(api: &Api, path: &str, change: impl Fn(&mut Value)) -> Result<()> {
-    eventually("the change is accepted", PATIENCE, || {
+    eventually("the change is accepted", WAIT_LIMIT, || {
         let mut there = api.get(path)?;
         change(&mut there["Spec"]);
         let version = &there["Version"]["Index"];

@@ -54,8 +54,9 @@ pub(crate) fn load(nodes: &Local, rounds: usize) -> Result<Looks> {
             browser.go(&format!("{base}{path}"))?;
             let seen = browser.run_to_answer(LOOK)?;
             ensure!(seen["status"] == 200, "{name} cannot be seen: {seen}");
-            let figure = |name: &str| seen[name].as_f64().with_context(|| format!("no {name}"));
-            let (ms, bytes) = (figure("ms")?, figure("bytes")?);
+            let value = |name: &str| seen[name].as_f64().with_context(|| format!("no {name}"));
+            let ms = value("ms")?;
+            let bytes = value("bytes")?;
             eprintln!("  {name:<10} {ms:>7.1} ms, {bytes} bytes");
             looks.took.push(Duration::from_secs_f64(ms / 1_000.0));
             looks.most_bytes = looks.most_bytes.max(bytes);

@@ -49,7 +49,9 @@ impl<'a> Load<'a> {
         let log = host.folder().join("requests");
         fs::write(&log, "")?;
         let port = url.rsplit(':').next().unwrap_or_default();
-        let (command, address, file) = (&self.command, host.address(), log.display());
+        let command = &self.command;
+        let address = host.address();
+        let file = log.display();
         let script =
             format!("{command} {options} --log-file {file} --connect-to {address}:{port} {url}/");
         let summary = self.hosts.client().sh(&script)?.ok()?;

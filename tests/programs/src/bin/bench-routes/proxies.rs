@@ -87,7 +87,8 @@ pub(crate) fn start_all(host: &Host, traefik: &Path) -> Result<()> {
     };
     let write = |name, content| fs::write(host.folder().join(name), content);
     write("routes.yml", traefik_routes(&folder, &backend))?;
-    let (plain, secure) = (Proxy::Traefik.port(false), Proxy::Traefik.port(true));
+    let plain = Proxy::Traefik.port(false);
+    let secure = Proxy::Traefik.port(true);
     let options = format!(
         "--global.checknewversion=false --global.sendanonymoususage=false \
          --providers.file.filename={folder}/routes.yml \
@@ -116,7 +117,8 @@ pub(crate) fn start_all(host: &Host, traefik: &Path) -> Result<()> {
 /// Returns JSON, which is also YAML.
 fn traefik_routes(folder: &str, backend: &str) -> String {
     let rule = format!("Host(`{NAME}`)");
-    let (certificate, key) = (format!("{folder}/cert.pem"), format!("{folder}/key.pem"));
+    let certificate = format!("{folder}/cert.pem");
+    let key = format!("{folder}/key.pem");
     let routes = json!({
         "http": {
             "routers": {
@@ -131,7 +133,8 @@ fn traefik_routes(folder: &str, backend: &str) -> String {
 }
 
 fn caddyfile(folder: &str, backend: &str) -> String {
-    let (plain, secure) = (Proxy::Caddy.url(false), Proxy::Caddy.url(true));
+    let plain = Proxy::Caddy.url(false);
+    let secure = Proxy::Caddy.url(true);
     format!(
         "{{
     admin off
@@ -150,7 +153,8 @@ fn caddyfile(folder: &str, backend: &str) -> String {
 }
 
 fn nginx_conf(folder: &str, backend: &str) -> String {
-    let (plain, secure) = (Proxy::Nginx.port(false), Proxy::Nginx.port(true));
+    let plain = Proxy::Nginx.port(false);
+    let secure = Proxy::Nginx.port(true);
     let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
     let temporary = temporary.map(|kind| format!("{kind}_temp_path /run/nginx-{kind};"));
     let temporary = temporary.join(" ");

@@ -18,7 +18,7 @@ const PAYLOAD: [u8; 256] = [0; 256];
 
 /// The endpoint at which a manager accepts writes.
 #[derive(Debug, Clone)]
-pub(crate) enum Door {
+pub(crate) enum Connection {
     /// Docker's API.
     Docker(PathBuf),
     Etcd(SocketAddr),
@@ -31,16 +31,16 @@ pub(crate) enum Client {
 }
 
 impl Client {
-    pub(crate) async fn connect(door: &Door) -> Result<Self> {
-        match door {
-            Door::Docker(socket) => {
+    pub(crate) async fn connect(endpoint: &Connection) -> Result<Self> {
+        match endpoint {
+            Connection::Docker(socket) => {
                 let connected = UnixStream::connect(socket).await;
                 let stream =
                     connected.with_context(|| format!("connect to {}", socket.display()))?;
                 let answer = Vec::with_capacity(ANSWER_BYTES);
                 Ok(Self::Docker { stream, answer })
             }
-            Door::Etcd(address) => {
+            Connection::Etcd(address) => {
                 let connected = TcpStream::connect(address).await;
                 let stream = connected.with_context(|| format!("connect to {address}"))?;
                 stream.set_nodelay(true)?;
@@ -54,7 +54,8 @@ impl Client {
     pub(crate) async fn write(&mut self, name: &str) -> Result<()> {
         match self {
             Self::Docker { stream, answer } => {
-                let (path, body) = (http::Api::path("/configs/create"), config_body(name));
+                let path = http::Api::path("/configs/create");
+                let body = config_body(name);
                 let mut request =
                     http::head("POST", &path, "docker", "application/json", body.len());
                 request.extend_from_slice(&body);

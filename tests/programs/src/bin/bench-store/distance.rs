@@ -21,7 +21,7 @@ const IDLE: Duration = Duration::from_secs(25);
 /// leader that is new.
 const RUN_UP: Duration = Duration::from_secs(3);
 /// Timeout for a group to become stable, and for a failover.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_LIMIT: Duration = Duration::from_secs(60);
 /// Timeout of one request.
 const REQUEST: Duration = Duration::from_secs(4);
 /// Minimum interval between the writes of a failover. They overlap, because one that was forwarded
@@ -72,7 +72,8 @@ fn measure_groups(groups: &[Group<'_>], kills: usize, report: &mut Report) -> Re
             thread::sleep(RUN_UP);
             for (group, times) in groups.iter().zip(&mut failovers) {
                 let took = ms(group.fail_over(side, kill)?);
-                let (name, round_trip) = (side.name(), group.round_trip.as_millis());
+                let name = side.name();
+                let round_trip = group.round_trip.as_millis();
                 eprintln!("  {name} at {round_trip} ms: no write for {took:.0} ms");
                 times[column].push(took);
             }
@@ -91,7 +92,8 @@ impl Group<'_> {
             host.start_daemon_alone(&[])?;
         }
         etcd::start(self.hosts)?;
-        let (first, address) = (self.hosts[0], self.hosts[0].address().to_string());
+        let first = self.hosts[0];
+        let address = self.hosts[0].address().to_string();
         let init = ["init", "--engine=fake", "--advertise-addr", &address];
         first.swarmr(&init)?.ok()?;
         let token = first.swarmr(&["join-token", "-q", "manager"])?.ok()?;
@@ -103,7 +105,7 @@ impl Group<'_> {
     }
 
     fn await_stable(&self) -> Result<()> {
-        eventually("the managers are stable", PATIENCE, || {
+        eventually("the managers are stable", WAIT_LIMIT, || {
             let api = self.hosts[0].swarmr_api()?.within(REQUEST);
             api.at_rest(MANAGERS, MANAGERS)?;
             etcd::leader(self.hosts).map(drop)
@@ -139,10 +141,13 @@ impl Group<'_> {
         };
         write(0)?;
         self.hosts[lost].link_down()?;
-        let (cut, resumed) = (Instant::now(), OnceLock::new());
+        let cut = Instant::now();
+        let resumed = OnceLock::new();
         thread::scope(|scope| {
-            let (write, resumed, mut number) = (&write, &resumed, 0);
-            while resumed.get().is_none() && cut.elapsed() < PATIENCE {
+            let write = &write;
+            let resumed = &resumed;
+            let mut number = 0;
+            while resumed.get().is_none() && cut.elapsed() < WAIT_LIMIT {
                 number += 1;
                 scope.spawn(move || write(number).map(|()| resumed.set(cut.elapsed())));
                 thread::sleep(WRITE_INTERVAL.max(self.round_trip / 4));

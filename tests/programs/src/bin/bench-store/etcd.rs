@@ -23,8 +23,10 @@ pub(crate) fn start(hosts: &[&Host]) -> Result<()> {
     let members = members.map(|host| format!("{}={}", host.name(), peer(host)));
     let members = members.collect::<Vec<_>>().join(",");
     for host in hosts {
-        let (name, folder) = (host.name(), host.folder().display());
-        let (peer, client) = (peer(host), format!("http://{}", address(host)));
+        let name = host.name();
+        let folder = host.folder().display();
+        let peer = peer(host);
+        let client = format!("http://{}", address(host));
         host.sh(&format!(
             "setsid {program} --name {name} --data-dir {folder}/etcd \
              --listen-client-urls {client} --advertise-client-urls {client} \

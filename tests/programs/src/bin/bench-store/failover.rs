@@ -16,7 +16,7 @@ use crate::writes::ms;
 
 /// Duration of writing before the leader is killed.
 const RUN_UP: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_LIMIT: Duration = Duration::from_secs(60);
 /// Pause after a failed write.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -50,7 +50,8 @@ pub(crate) fn measure(swarmr: &Path, kills: usize, report: &mut Report) -> Resul
 }
 
 fn lose_leaders(store: &Store, kills: usize) -> Result<Vec<Duration>> {
-    let (mut outages, mut names) = (Vec::new(), BTreeSet::new());
+    let mut outages = Vec::new();
+    let mut names = BTreeSet::new();
     for kill in 1..=kills {
         let accepted = lose_leader(store, kill).with_context(|| format!("kill {kill}"))?;
         let outage = longest_pause(&accepted);
@@ -77,8 +78,9 @@ fn lose_leaders(store: &Store, kills: usize) -> Result<Vec<Duration>> {
 fn lose_leader(store: &Store, kill: usize) -> Result<Vec<Accepted>> {
     let leader = store.leader(0)?;
     let lost = &store.hosts[leader];
-    let api = store.api((leader + 1) % MANAGERS)?.within(PATIENCE);
-    let (over, writes) = (AtomicBool::new(false), Mutex::default());
+    let api = store.api((leader + 1) % MANAGERS)?.within(WAIT_LIMIT);
+    let over = AtomicBool::new(false);
+    let writes = Mutex::default();
     thread::scope(|scope| {
         scope.spawn(|| write_until(&over, &api, kill, &writes));
         let resumed = lose(lost, &writes);
@@ -94,7 +96,7 @@ fn lose_leader(store: &Store, kill: usize) -> Result<Vec<Accepted>> {
 /// Kills the leader and waits until a write that started afterwards is accepted.
 fn lose(lost: &Host, writes: &Mutex<Writes>) -> Result<()> {
     // The first write through a manager that has just restarted waits until it has caught up.
-    eventually("a write is accepted", PATIENCE, || {
+    eventually("a write is accepted", WAIT_LIMIT, || {
         let writes = lock(writes);
         let is_well = !writes.accepted.is_empty();
         ensure!(is_well, "the last was refused: {:?}", writes.refused);
@@ -104,7 +106,7 @@ fn lose(lost: &Host, writes: &Mutex<Writes>) -> Result<()> {
     lost.link_down()?;
     lost.kill_daemon()?;
     let gone = Instant::now();
-    eventually("a write is accepted again", PATIENCE, || {
+    eventually("a write is accepted again", WAIT_LIMIT, || {
         let accepted = &lock(writes).accepted;
         let resumed = accepted.last().is_some_and(|last| last.begun > gone);
         ensure!(resumed, "{} were accepted before", accepted.len());
@@ -118,7 +120,8 @@ fn write_until(over: &AtomicBool, api: &Api, kill: usize, writes: &Mutex<Writes>
         if over.load(Ordering::Relaxed) {
             return;
         }
-        let (name, begun) = (format!("kill{kill}-{number}"), Instant::now());
+        let name = format!("kill{kill}-{number}");
+        let begun = Instant::now();
         match api.create_config(&name) {
             Ok(()) => {
                 let ended = Instant::now();
@@ -136,7 +139,7 @@ fn write_until(over: &AtomicBool, api: &Api, kill: usize, writes: &Mutex<Writes>
 /// Returns the longest time between two acknowledgements.
 fn longest_pause(accepted: &[Accepted]) -> Duration {
     let pauses = accepted.windows(2).map(|pair| match pair {
-        [former, next] => next.ended - former.ended,
+        [previous, next] => next.ended - previous.ended,
         _ => Duration::ZERO,
     });
     pauses.max().unwrap_or_default()

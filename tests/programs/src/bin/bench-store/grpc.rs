@@ -83,12 +83,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Grpc<S> {
                     }
                 }
                 SETTINGS | PING if frame.flags & END == 0 => {
-                    let said: &[u8] = match frame.kind {
+                    let output: &[u8] = match frame.kind {
                         PING => &frame.payload,
                         _ => &[],
                     };
                     let mut answer = Vec::new();
-                    put_frame(&mut answer, frame.kind, END, 0, said);
+                    put_frame(&mut answer, frame.kind, END, 0, output);
                     self.send(&answer).await?;
                 }
                 RESET | GO_AWAY => bail!("the call was ended by a frame of kind {}", frame.kind),

@@ -10,10 +10,10 @@ use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::{Client, Door};
+use crate::client::{Client, Connection};
 
 /// Timeout for the last responses.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
 /// The results of one period of writing.
 #[derive(Debug)]
@@ -40,23 +40,29 @@ impl Load {
 /// Runs `clients` clients on `host` for `time`, each writing sequentially.
 pub(crate) fn write(
     host: &Host,
-    door: &Door,
+    endpoint: &Connection,
     clients: usize,
     time: Duration,
     names: &str,
 ) -> Result<Load> {
     host.inside(|| {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(write_at_once(door, clients, time, names))
+        runtime.block_on(write_at_once(endpoint, clients, time, names))
     })
 }
 
-async fn write_at_once(door: &Door, clients: usize, time: Duration, names: &str) -> Result<Load> {
+async fn write_at_once(
+    endpoint: &Connection,
+    clients: usize,
+    time: Duration,
+    names: &str,
+) -> Result<Load> {
     let mut connected = Vec::new();
     for _ in 0..clients {
-        connected.push(Client::connect(door).await?);
+        connected.push(Client::connect(endpoint).await?);
     }
-    let (begun, used) = (Instant::now(), thread_cpu()?);
+    let begun = Instant::now();
+    let used = thread_cpu()?;
     let until = begun + time;
     let mut writing = JoinSet::new();
     for (number, client) in connected.into_iter().enumerate() {
@@ -64,7 +70,7 @@ async fn write_at_once(door: &Door, clients: usize, time: Duration, names: &str)
     }
     let mut took = Vec::new();
     loop {
-        let ended = timeout_at(until + PATIENCE, writing.join_next()).await;
+        let ended = timeout_at(until + WAIT_LIMIT, writing.join_next()).await;
         match ended.context("writes are not answered")? {
             Some(ended) => took.extend(ended.context("a client panicked")??),
             None => break,

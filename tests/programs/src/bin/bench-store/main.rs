@@ -40,7 +40,8 @@ fn main() -> ExitCode {
 }
 
 fn run(options: &Options) -> Result<()> {
-    let (swarmr, mut report) = (&options.swarmr, Report::default());
+    let swarmr = &options.swarmr;
+    let mut report = Report::default();
     if !options.round_trips.is_empty() {
         distance::measure(swarmr, &options.round_trips, options.kills, &mut report)?;
         print!("{}", report.text(options.json));

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use testhosts::http::Api;
 use testhosts::{Host, Hosts, Output, Setup, eventually};
 
-use crate::client::Door;
+use crate::client::Connection;
 use crate::etcd;
 
 pub(crate) const MANAGERS: usize = 3;
@@ -95,10 +95,10 @@ impl Store {
     }
 
     /// Returns the write endpoint of the host with this index.
-    pub(crate) fn door(&self, number: usize) -> Result<Door> {
+    pub(crate) fn door(&self, number: usize) -> Result<Connection> {
         Ok(match self.side {
-            Side::Swarmr | Side::Swarm => Door::Docker(self.api(number)?.socket().to_owned()),
-            Side::Etcd => Door::Etcd(etcd::address(&self.hosts[number])),
+            Side::Swarmr | Side::Swarm => Connection::Docker(self.api(number)?.socket().to_owned()),
+            Side::Etcd => Connection::Etcd(etcd::address(&self.hosts[number])),
         })
     }
 

@@ -49,7 +49,8 @@ pub(crate) fn measure(
     time: Duration,
     report: &mut Report,
 ) -> Result<()> {
-    let (mut samples, mut flushes) = (Samples::new(), Vec::new());
+    let mut samples = Samples::new();
+    let mut flushes = Vec::new();
     for round in 1..=rounds {
         for side in Side::ALL {
             eprintln!("round {round} of {rounds}, {}", side.name());
@@ -104,8 +105,10 @@ fn load_with(store: &Store, through: Through, clients: usize, time: Duration) ->
         Through::Follower => (leader + 1) % MANAGERS,
     };
     let cpu = || store.hosts.iter().map(Host::cpu).sum::<Duration>();
-    let (host, door, before) = (&store.hosts[to], store.door(to)?, cpu());
-    let load = load::write(host, &door, clients, time, &format!("w{clients}-{to}"))?;
+    let host = &store.hosts[to];
+    let endpoint = store.door(to)?;
+    let before = cpu();
+    let load = load::write(host, &endpoint, clients, time, &format!("w{clients}-{to}"))?;
     let each = cpu().saturating_sub(before).as_secs_f64() / load.took.len() as f64;
     let share = load.cpu_share();
     eprintln!(

@@ -10,7 +10,7 @@ use testhosts::{Machine, Machines, image_archive, patiently};
 
 const MACHINES: usize = 3;
 /// A long timeout, because emulated machines take minutes for what normally takes seconds.
-const PATIENCE: Duration = Duration::from_secs(900);
+const WAIT_LIMIT: Duration = Duration::from_secs(900);
 /// The size of both systems' conntrack tables. The kernel's default for these machines is 8,192,
 /// and their slow clocks keep a closed connection for ten minutes, so a fast round would fill it.
 const CONNTRACK_MAX: u32 = 131_072;
@@ -53,7 +53,8 @@ impl Cluster {
         };
         thread::scope(|scope| {
             let load = |machine: &Machine| {
-                let (engine, images) = (machine.engine().within(PATIENCE), &images);
+                let engine = machine.engine().within(WAIT_LIMIT);
+                let images = &images;
                 scope.spawn(move || engine.load_images(images))
             };
             let loading: Vec<_> = machines.iter().map(load).collect();
@@ -86,7 +87,7 @@ impl Cluster {
             Side::Swarmr => first.swarmr_api(),
             Side::Swarm => first.engine(),
         };
-        api.within(PATIENCE)
+        api.within(WAIT_LIMIT)
     }
 
     /// Runs Docker's client on the first machine.

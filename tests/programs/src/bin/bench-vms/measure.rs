@@ -126,14 +126,14 @@ fn vip(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()>
         from.run(&format!("curl --silent --fail --max-time 20 http://{vip}/"))?;
         Ok(vip)
     })?;
-    let said = from.run(&format!(
+    let output = from.run(&format!(
         "ab -q -l -t 5 -n 1000000 -c {CALLERS} http://{address}/"
     ))?;
-    let failed = number_after(&said, "Failed requests:")?;
+    let failed = number_after(&output, "Failed requests:")?;
     ensure!(failed == 0.0, "{failed} connections failed");
     add(
         "vip_connections",
-        number_after(&said, "Requests per second:")? / cluster.machines.slowdown()?,
+        number_after(&output, "Requests per second:")? / cluster.machines.slowdown()?,
     );
     Ok(())
 }
@@ -153,7 +153,8 @@ fn mesh(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()
             client.get(port, "/", ANSWER).map(drop)
         })?;
     }
-    let (near, far) = (ask(client, direct, 1)?, ask(client, mesh, 1)?);
+    let near = ask(client, direct, 1)?;
+    let far = ask(client, mesh, 1)?;
     add("mesh_latency_added", far.median_ms()? - near.median_ms()?);
     let many = ask(client, mesh, CALLERS)?;
     add("mesh_connections", many.per_second());
@@ -205,10 +206,10 @@ fn container<'a>(cluster: &'a Cluster, machine: usize, service: &str) -> Result<
 }
 
 /// Parses the number that follows `words`.
-fn number_after(said: &str, words: &str) -> Result<f64> {
-    let rest = said.split_once(words).map(|(_, rest)| rest);
+fn number_after(output: &str, words: &str) -> Result<f64> {
+    let rest = output.split_once(words).map(|(_, rest)| rest);
     let number = rest.and_then(|rest| rest.split_whitespace().next());
-    let number = number.with_context(|| format!("no {words:?} in {said:?}"))?;
+    let number = number.with_context(|| format!("no {words:?} in {output:?}"))?;
     Ok(number.parse()?)
 }
 
@@ -218,9 +219,12 @@ mod tests {
 
     #[test]
     fn numbers_are_parsed_from_ab_output() {
-        let said = "Failed requests:        0\nRequests per second:    412.07 [#/sec] (mean)\n";
-        assert_eq!(number_after(said, "Failed requests:").unwrap(), 0.0);
-        assert_eq!(number_after(said, "Requests per second:").unwrap(), 412.07);
-        assert!(number_after(said, "Time taken:").is_err());
+        let output = "Failed requests:        0\nRequests per second:    412.07 [#/sec] (mean)\n";
+        assert_eq!(number_after(output, "Failed requests:").unwrap(), 0.0);
+        assert_eq!(
+            number_after(output, "Requests per second:").unwrap(),
+            412.07
+        );
+        assert!(number_after(output, "Time taken:").is_err());
     }
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1};
 
 use crate::cluster::{MANAGERS, Side};
-use crate::measure::{PATIENCE, PORT, joined, ms};
+use crate::measure::{PORT, WAIT_LIMIT, joined, ms};
 use crate::report::Report;
 use crate::rows::{Floor, Row};
 
@@ -61,7 +61,7 @@ fn start_many(hosts: &Hosts, count: usize) -> Result<Duration> {
         let starts = all.iter().cycle().take(count);
         let starts = starts.map(|host| scope.spawn(|| start(host, USER_BRIDGE)));
         let starts: Vec<_> = starts.collect();
-        let accepting = apps.wait(count, PATIENCE);
+        let accepting = apps.wait(count, WAIT_LIMIT);
         starts.into_iter().try_for_each(|it| joined(it).map(drop))?;
         Ok(accepting? - begin)
     })
@@ -72,16 +72,16 @@ fn run_container(host: &Host, network: &str) -> Result<Duration> {
     let mut apps = Apps::new([host], PORT);
     let begin = Instant::now();
     let id = start(host, network)?;
-    let took = apps.wait(1, PATIENCE)? - begin;
+    let took = apps.wait(1, WAIT_LIMIT)? - begin;
     host.engine()?
         .delete(&format!("/containers/{id}?force=1"))?;
-    apps.wait(0, PATIENCE)?;
+    apps.wait(0, WAIT_LIMIT)?;
     Ok(took)
 }
 
 /// Starts a web server, and returns its container's ID.
 fn start(host: &Host, network: &str) -> Result<String> {
-    let engine = host.engine()?.within(PATIENCE);
+    let engine = host.engine()?.within(WAIT_LIMIT);
     let container = json!({"Image": IMAGE_WEB_1, "HostConfig": {"NetworkMode": network}});
     let created = engine.post("/containers/create", &container)?;
     let id = created["Id"].as_str().context("the engine gave no id")?;

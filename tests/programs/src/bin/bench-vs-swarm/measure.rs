@@ -22,7 +22,7 @@ use crate::{Options, engine};
 /// Port of the web server in its container.
 pub(crate) const PORT: u16 = 80;
 /// Timeout for anything to converge.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(180);
 /// The pause before an idle manager is measured, and the length of that measurement.
 const SETTLE: Duration = Duration::from_secs(5);
 const IDLE: Duration = Duration::from_secs(30);
@@ -105,7 +105,8 @@ fn idle(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
     let host = &cluster.hosts()[cluster.leader()?];
     eprintln!("  idle leader: {}", host.name());
     thread::sleep(SETTLE);
-    let (before, begin) = (host.cpu(), Instant::now());
+    let before = host.cpu();
+    let begin = Instant::now();
     thread::sleep(IDLE);
     let used = host.cpu().saturating_sub(before);
     add(
@@ -126,7 +127,7 @@ fn warm_up(cluster: &impl Cluster) -> Result<()> {
     let mut apps = Apps::new(cluster.hosts().iter(), PORT);
     cluster.create_network()?;
     cluster.create_service("warm", (MANAGERS + 1) * 2)?;
-    apps.wait((MANAGERS + 1) * 2, PATIENCE)?;
+    apps.wait((MANAGERS + 1) * 2, WAIT_LIMIT)?;
     remove(cluster, &mut apps, "warm")
 }
 
@@ -136,7 +137,7 @@ fn task_start(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<
         let name = format!("one{number}");
         let begin = Instant::now();
         cluster.create_service(&name, 1)?;
-        add(Row::TaskStart, ms(apps.wait(1, PATIENCE)? - begin));
+        add(Row::TaskStart, ms(apps.wait(1, WAIT_LIMIT)? - begin));
         remove(cluster, &mut apps, &name)?;
     }
     Ok(())
@@ -146,14 +147,14 @@ fn converge(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()
     let mut apps = Apps::new(cluster.hosts().iter(), PORT);
     let begin = Instant::now();
     cluster.create_service("sixty", 60)?;
-    add(Row::Converge60, ms(apps.wait(60, PATIENCE)? - begin));
+    add(Row::Converge60, ms(apps.wait(60, WAIT_LIMIT)? - begin));
     remove(cluster, &mut apps, "sixty")
 }
 
 fn node_failover(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
     let replicas = 6;
     cluster.create_service("web", replicas)?;
-    Apps::new(cluster.hosts().iter(), PORT).wait(replicas, PATIENCE)?;
+    Apps::new(cluster.hosts().iter(), PORT).wait(replicas, WAIT_LIMIT)?;
     let worker = &cluster.hosts()[WORKER];
     ensure!(
         Apps::new([worker], PORT).accepting() > 0,
@@ -164,7 +165,7 @@ fn node_failover(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Resu
     worker.power_off()?;
     add(
         Row::NodeFailover,
-        ms(survivors.wait(replicas, PATIENCE)? - begin),
+        ms(survivors.wait(replicas, WAIT_LIMIT)? - begin),
     );
     remove(cluster, &mut survivors, "web")
 }
@@ -200,7 +201,7 @@ fn leader_failover(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Re
                 }
             });
         }
-        let first = told.recv_timeout(PATIENCE);
+        let first = told.recv_timeout(WAIT_LIMIT);
         stop.store(true, Ordering::Relaxed);
         joined(off)?;
         first.context("no write was accepted after the leader was killed")
@@ -266,11 +267,11 @@ fn disk_floor(host: &Host, report: &mut Report) -> Result<()> {
 /// for some time after an application has exited, which would delay the start of the next sample.
 fn remove(cluster: &impl Cluster, apps: &mut Apps<'_>, service: &str) -> Result<()> {
     cluster.remove_service(service)?;
-    apps.wait(0, PATIENCE)
+    apps.wait(0, WAIT_LIMIT)
         .with_context(|| format!("removal of {service}"))?;
     for host in cluster.hosts().iter().filter(|host| host.is_on()) {
         let what = format!("{} has deleted the containers of {service}", host.name());
-        eventually(&what, PATIENCE, || {
+        eventually(&what, WAIT_LIMIT, || {
             let left = host.engine()?.get("/containers/json?all=1")?;
             ensure!(left == json!([]), "it still has {left}");
             Ok(())

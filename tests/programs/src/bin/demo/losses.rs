@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{Host, IMAGE_WEB_1, eventually};
 
-use crate::stage::{PATIENCE, Stage, list};
+use crate::stage::{Stage, WAIT_LIMIT, list};
 use crate::steps::only_version;
 
 pub(crate) fn power_loss(stage: &mut Stage) -> Result<String> {
@@ -34,7 +34,7 @@ pub(crate) fn power_loss(stage: &mut Stage) -> Result<String> {
     let begin = Instant::now();
     lost.power_off()?;
     let mut apps = stage.apps();
-    let replaced = eventually("the tasks are replaced", PATIENCE, || {
+    let replaced = eventually("the tasks are replaced", WAIT_LIMIT, || {
         let accepting = apps.accepting();
         ensure!(
             accepting == 4,
@@ -91,7 +91,7 @@ pub(crate) fn leader_killed(stage: &mut Stage) -> Result<String> {
         "1",
     ];
     stage.swarmr_ok(by, &[&words[..], &["--update-delay", "2s", "web"]].concat())?;
-    let done = eventually("the update has begun", PATIENCE, || {
+    let done = eventually("the update has begun", WAIT_LIMIT, || {
         let done = running_with(stage, by, IMAGE_WEB_1)?;
         ensure!(done >= 1, "no task is updated yet");
         Ok(done)
@@ -110,7 +110,7 @@ pub(crate) fn leader_killed(stage: &mut Stage) -> Result<String> {
         "  seen: {} accepts a write after {wait_ms:.0} ms",
         by.name()
     );
-    eventually("another leads", PATIENCE, || {
+    eventually("another leads", WAIT_LIMIT, || {
         let new = stage.leader(by)?.name();
         ensure!(new != leader.name(), "{new} still leads");
         Ok(())
@@ -118,7 +118,7 @@ pub(crate) fn leader_killed(stage: &mut Stage) -> Result<String> {
 
     // The dead daemon's tasks can only be updated once it is back.
     leader.start_daemon(&[])?;
-    eventually("the update is completed", PATIENCE, || {
+    eventually("the update is completed", WAIT_LIMIT, || {
         let service = stage.look(by, "/services/web")?;
         let status = &service["UpdateStatus"];
         ensure!(status["State"] == "completed", "the update is {status}");
@@ -198,10 +198,8 @@ fn same_again(stage: &Stage, containers: &BTreeSet<String>) -> Result<()> {
     first_write(&stage.hosts[0])?;
     for _ in 0..3 {
         let now = stage.container_ids()?;
-        let (lost, new) = (
-            containers.difference(&now).count(),
-            now.difference(containers).count(),
-        );
+        let lost = containers.difference(&now).count();
+        let new = now.difference(containers).count();
         ensure!(lost == 0 && new == 0, "{lost} containers lost, {new} new");
         thread::sleep(Duration::from_secs(2));
     }
@@ -230,7 +228,7 @@ fn running_with(stage: &Stage, by: &Host, image: &str) -> Result<usize> {
 /// Retries a write through `by` until it is accepted, and returns that time.
 fn first_write(by: &Host) -> Result<Instant> {
     let api = by.swarmr_api()?.within(Duration::from_secs(1));
-    eventually("a write is accepted", PATIENCE, || {
+    eventually("a write is accepted", WAIT_LIMIT, || {
         let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos();
         let config = json!({"Name": format!("written-{now}"), "Labels": {}, "Data": "eA=="});
         api.post("/configs/create", &config)?;

@@ -37,7 +37,7 @@ fn run() -> Result<bool> {
     let mut stage = Stage::new(swarmr)?;
     Ok(play(&mut stage, &STEPS, |stage| {
         println!("{}", stage.hosts.logs());
-        if let Err(error) = stage.mend() {
+        if let Err(error) = stage.repair() {
             println!("  not repaired: {error:#}");
         }
     }))

@@ -16,7 +16,7 @@ pub(crate) const INNER: u16 = 80;
 /// Rate of the request stream, per second.
 const RATE: u32 = 50;
 /// Timeout for any condition that is waited for.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(90);
 
 pub(crate) struct Stage {
     pub(crate) hosts: Hosts,
@@ -50,10 +50,10 @@ impl Stage {
         let begin = Instant::now();
         let output = host.swarmr(words)?;
         println!("{}$ swarmr {}", host.name(), shown.join(" "));
-        let said: Vec<_> = output.stdout.lines().chain(output.stderr.lines()).collect();
-        for (number, line) in said.iter().enumerate() {
+        let text: Vec<_> = output.stdout.lines().chain(output.stderr.lines()).collect();
+        for (number, line) in text.iter().enumerate() {
             // Of progress lines that differ only in their numbers, print only the last.
-            let next = said.get(number + 1).copied().unwrap_or_default();
+            let next = text.get(number + 1).copied().unwrap_or_default();
             if line.is_empty() || without_digits(line) != without_digits(next) {
                 println!("    {}", shorten_words(line));
             }
@@ -93,7 +93,7 @@ impl Stage {
 
     /// Waits until `count` nodes are ready, as `by` sees it.
     pub(crate) fn nodes_ready(&self, by: &Host, count: usize) -> Result<()> {
-        eventually("nodes are ready", PATIENCE, || {
+        eventually("nodes are ready", WAIT_LIMIT, || {
             let nodes = self.look(by, "/nodes")?;
             let ready = list(&nodes)
                 .iter()
@@ -120,7 +120,7 @@ impl Stage {
     /// Waits until the engines together run exactly `count` containers of `web`, and returns their
     /// distribution.
     pub(crate) fn count(&self, count: usize) -> Result<String> {
-        let spread = eventually("containers are counted", PATIENCE, || {
+        let spread = eventually("containers are counted", WAIT_LIMIT, || {
             let spread = self.spread()?;
             let sum: usize = spread.iter().map(|(_, each)| each).sum();
             ensure!(sum == count, "{sum} containers, not {count}: {spread:?}");
@@ -150,7 +150,7 @@ impl Stage {
         let client = self.hosts.client();
         for host in hosts {
             let outside = SocketAddr::from((host.address(), PUBLISHED));
-            let reply = eventually("the published port answers", PATIENCE, || {
+            let reply = eventually("the published port answers", WAIT_LIMIT, || {
                 client.get(outside, "/", Duration::from_secs(2))
             })?;
             let seen = reply.word("client").context("an answer without client=")?;
@@ -161,7 +161,7 @@ impl Stage {
                 client.address()
             );
             let inside = (Ipv4Addr::LOCALHOST, PUBLISHED);
-            let reply = eventually("localhost answers", PATIENCE, || host.get(inside, "/"))?;
+            let reply = eventually("localhost answers", WAIT_LIMIT, || host.get(inside, "/"))?;
             println!(
                 "  seen: on {}, http://localhost:{PUBLISHED}/ answers {}",
                 host.name(),
@@ -215,7 +215,7 @@ impl Stage {
 
     /// Powers on and starts whatever is not running after a failed step, so that the next steps can
     /// run.
-    pub(crate) fn mend(&self) -> Result<()> {
+    pub(crate) fn repair(&self) -> Result<()> {
         for host in self.hosts.iter() {
             if !host.is_on() {
                 host.power_on()?;

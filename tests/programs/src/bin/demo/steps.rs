@@ -10,7 +10,7 @@ use serde_json::Value;
 use testhosts::{IMAGE_BROKEN, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, Step, eventually};
 
 use crate::losses::{all_killed, leader_killed, power_loss};
-use crate::stage::{PATIENCE, Stage, list};
+use crate::stage::{Stage, WAIT_LIMIT, list};
 
 pub(crate) const STEPS: [Step<Stage>; 8] = [
     Step {
@@ -152,7 +152,7 @@ fn by_name_and_vip(stage: &Stage) -> Result<usize> {
     }
     let (host, id) = tools.context("no engine runs the service tools")?;
     let inside = |words: &[&str]| host.docker(&[&["exec", &id], words].concat())?.ok();
-    let resolved = eventually("the name resolves", PATIENCE, || {
+    let resolved = eventually("the name resolves", WAIT_LIMIT, || {
         inside(&["getent", "hosts", "web"])
     })?;
     println!("  seen: in the service tools, getent hosts web: {resolved}");
@@ -179,19 +179,20 @@ fn by_name_and_vip(stage: &Stage) -> Result<usize> {
         (format!("http://{address}/"), 5),
     ] {
         for time in 0..times {
-            let said = inside(&["wget", "-q", "-O", "-", &url])?;
+            let output = inside(&["wget", "-q", "-O", "-", &url])?;
             let word = |name| {
-                said.split_whitespace()
+                output
+                    .split_whitespace()
                     .find_map(|word| word.strip_prefix(name))
             };
-            let client = word("client=").with_context(|| format!("{url} said {said:?}"))?;
+            let client = word("client=").with_context(|| format!("{url} said {output:?}"))?;
             ensure!(
                 own.split_whitespace().any(|own| own == client),
                 "the server saw {client}, not {own}"
             );
             servers.extend(word("host=").map(str::to_owned));
             if time == 0 {
-                println!("  seen: in the service tools, {url} answers {said}");
+                println!("  seen: in the service tools, {url} answers {output}");
             }
         }
     }
@@ -305,7 +306,7 @@ fn serving_during(stage: &Stage, work: impl FnOnce() -> Result<()>) -> Result<us
 pub(crate) fn only_version(stage: &Stage, version: &str) -> Result<()> {
     let client = stage.hosts.client();
     let to = (stage.hosts[0].address(), crate::stage::PUBLISHED);
-    eventually("only one version answers", PATIENCE, || {
+    eventually("only one version answers", WAIT_LIMIT, || {
         for _ in 0..20 {
             let reply = client.get(to, "/", Duration::from_secs(2))?;
             let seen = reply.word("version").unwrap_or_default();

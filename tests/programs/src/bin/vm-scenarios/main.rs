@@ -34,9 +34,9 @@ fn main() -> ExitCode {
 fn run() -> Result<bool> {
     let words: Vec<_> = std::env::args().skip(1).collect();
     let words: Vec<_> = words.iter().map(String::as_str).collect();
-    let ["--former", former, "--package", package] = words[..] else {
+    let ["--former", previous, "--package", package] = words[..] else {
         bail!(USAGE);
     };
-    let mut stage = Stage::new(Path::new(former), PathBuf::from(package))?;
-    Ok(play(&mut stage, &STEPS, Stage::mend))
+    let mut stage = Stage::new(Path::new(previous), PathBuf::from(package))?;
+    Ok(play(&mut stage, &STEPS, Stage::repair))
 }

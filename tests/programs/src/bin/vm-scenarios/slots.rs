@@ -33,11 +33,11 @@ impl Slots {
             while !looks.stop.load(Ordering::Relaxed) {
                 // Engines are queried in sequence, so a task that moves meanwhile may be seen
                 // twice. A real duplicate is still there at the next poll.
-                let former = doubled(&engines, &label);
-                if !former.is_empty() {
+                let previous = doubled(&engines, &label);
+                if !previous.is_empty() {
                     let now = doubled(&engines, &label);
                     let mut found = looks.doubled.lock().unwrap_or_else(PoisonError::into_inner);
-                    found.extend(now.into_iter().filter(|slot| former.contains(slot)));
+                    found.extend(now.into_iter().filter(|slot| previous.contains(slot)));
                 }
                 thread::sleep(PAUSE);
             }

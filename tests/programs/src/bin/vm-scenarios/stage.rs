@@ -40,9 +40,9 @@ struct Watch {
 
 impl Stage {
     /// Creates a cluster that runs the build `former`.
-    pub(crate) fn new(former: &Path, package: PathBuf) -> Result<Self> {
+    pub(crate) fn new(previous: &Path, package: PathBuf) -> Result<Self> {
         let begin = Instant::now();
-        let machines = Machines::up(MACHINES, former)?;
+        let machines = Machines::up(MACHINES, previous)?;
         println!("  a cluster after {} s", begin.elapsed().as_secs());
         Ok(Self {
             watch: None,
@@ -177,7 +177,7 @@ impl Stage {
     }
 
     /// Waits until the cluster is healthy, and verifies that nothing was lost or duplicated.
-    pub(crate) fn judge(&self) -> Result<String> {
+    pub(crate) fn verify(&self) -> Result<String> {
         self.rest()?;
         self.complete()?;
         self.all_answered()?;
@@ -192,7 +192,7 @@ impl Stage {
     }
 
     /// Prints the machines' logs after a failed step, and powers on those that are off.
-    pub(crate) fn mend(&self) {
+    pub(crate) fn repair(&self) {
         for machine in self.machines.iter() {
             let log = machine.run("journalctl --unit swarmr --lines 100 --no-pager");
             match log.and_then(testhosts::Output::ok) {

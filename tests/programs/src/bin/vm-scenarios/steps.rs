@@ -46,7 +46,7 @@ fn stack(stage: &mut Stage) -> Result<String> {
     stage.complete()?;
     stage.watch()?;
     stage.spread()?;
-    stage.judge()
+    stage.verify()
 }
 
 /// See "Slow hosts" in docs/install.md: an emulated host takes more than 5 s to restart its daemon.
@@ -58,7 +58,7 @@ fn upgrade(stage: &mut Stage) -> Result<String> {
     rolled?;
     let after = stage.container_names()?;
     ensure!(before == after, "{before:?} were replaced by {after:?}");
-    Ok(format!("the same containers, {}", stage.judge()?))
+    Ok(format!("the same containers, {}", stage.verify()?))
 }
 
 fn roll(stage: &Stage) -> Result<()> {
@@ -83,7 +83,7 @@ fn restarts(stage: &mut Stage) -> Result<String> {
         stage.serves(machine)?;
         stage.aim_past(None)?;
     }
-    stage.judge()
+    stage.verify()
 }
 
 fn power_cut(stage: &mut Stage) -> Result<String> {
@@ -131,5 +131,5 @@ fn come_back(stage: &Stage, lost: &Machine, went: &str) -> Result<String> {
     stage.spread()?;
     stage.serves(lost)?;
     stage.aim_past(None)?;
-    Ok(format!("{went}; back, {}", stage.judge()?))
+    Ok(format!("{went}; back, {}", stage.verify()?))
 }
