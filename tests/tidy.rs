@@ -206,10 +206,8 @@ fn front_ends_write_only_through_the_request_context() {
 fn subjects_use_only_those_below_them() {
     let mut found = Vec::new();
     for (name, order) in SUBJECTS {
-        let (directory, order) = (
-            root().join("src").join(name),
-            Vec::from_iter(order.split(' ')),
-        );
+        let directory = root().join("src").join(name);
+        let order = Vec::from_iter(order.split(' '));
         for file in rust_files(&directory) {
             let relative = file.strip_prefix(&directory).unwrap().with_extension("");
             let subject = relative.iter().next().unwrap();
@@ -289,6 +287,26 @@ fn every_module_has_a_comment() {
 }
 
 #[test]
+fn paths_in_the_architecture_exist() {
+    let text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+    let mut missing = Vec::new();
+    for paragraph in text.split("\n\n") {
+        let spans = Vec::from_iter(paragraph.split('`').skip(1).step_by(2));
+        // A path is relative to the root, to `src/`, or to a crate that its paragraph names.
+        let mut bases = vec![root().to_owned(), root().join("src")];
+        for directory in spans.iter().map(|span| root().join(span)) {
+            if directory.join("Cargo.toml").exists() {
+                bases.extend([directory.join("src"), directory]);
+            }
+        }
+        let is_path = |span: &&str| span.ends_with(".rs") || span.ends_with('/');
+        let paths = spans.into_iter().filter(is_path);
+        missing.extend(paths.filter(|path| !bases.iter().any(|base| base.join(path).exists())));
+    }
+    assert_eq!(missing, [""; 0]);
+}
+
+#[test]
 fn every_stored_key_is_in_the_table_of_credentials() {
     /// Fields that are named like keys, but are public, or only hold a listed field.
     const NOT_CREDENTIALS: &[&str] = &[
@@ -361,7 +379,8 @@ fn every_mutant_still_applies() {
 
 /// Returns the lines outside comments and inline test modules, numbered from 1.
 fn code_lines(text: &str) -> Vec<(usize, &str)> {
-    let (mut previous, mut in_tests) = ("", false);
+    let mut previous = "";
+    let mut in_tests = false;
     let mut lines = Vec::new();
     for (index, line) in text.lines().enumerate() {
         in_tests |= previous == "#[cfg(test)]" && line.starts_with("mod ") && line.ends_with('{');
