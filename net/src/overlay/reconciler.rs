@@ -50,6 +50,8 @@ pub struct Overlay {
     /// Whether all required sysctls were set at the last check. If not, each call of `plan` tries
     /// again, so that the problem is reported until it is solved.
     prepared: bool,
+    /// Whether a sysctl was written since the last call of `take_sysctl_change`.
+    has_written_sysctl: bool,
     /// The bridges that swarmr has configured.
     used: BTreeSet<String>,
 }
@@ -63,6 +65,7 @@ impl Overlay {
             observed: None,
             done: None,
             prepared: false,
+            has_written_sysctl: false,
             used: BTreeSet::new(),
         })
     }
@@ -77,6 +80,11 @@ impl Overlay {
     /// Returns whether `desired` is known to have been applied completely.
     pub(crate) fn has_done(&self, desired: &DesiredOverlay) -> bool {
         self.done.as_ref() == Some(desired)
+    }
+
+    /// Returns whether `plan` has written a sysctl since the last call.
+    pub(crate) fn take_sysctl_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_written_sysctl)
     }
 
     /// Returns whether a device existed when the kernel's tables were last read.
@@ -217,8 +225,10 @@ impl Overlay {
             sysctl::load_bridge_filter().await;
             sysctl::enlarge_kernel_tables();
         }
-        let sysctls = sysctls(desired, observed).into_iter();
-        let unset: Vec<_> = sysctls.filter_map(|it| it.set().err()).collect();
+        let mut sysctls = sysctls(desired, observed);
+        sysctls.retain(|it| !it.is_set());
+        self.has_written_sysctl |= !sysctls.is_empty();
+        let unset: Vec<_> = sysctls.iter().filter_map(|it| it.set().err()).collect();
         self.prepared = unset.is_empty();
         problems.extend(unset);
     }

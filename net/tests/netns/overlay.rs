@@ -123,7 +123,9 @@ fn forwarding_is_turned_on_behind_a_drop_policy() {
         exec(&host.space, "sysctl", "-n net.ipv4.ip_forward").trim(),
         "1"
     );
-    assert!(policy(&host.space).starts_with("-P FORWARD DROP"));
+    let chain = policy(&host.space);
+    assert!(chain.starts_with("-P FORWARD DROP"), "{chain}");
+    assert!(chain.contains("--comment swarmr -j ACCEPT"), "{chain}");
 }
 
 /// A recreated device has a new index, and VXLAN devices have random MAC addresses.

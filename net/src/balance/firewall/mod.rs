@@ -105,9 +105,8 @@ impl Firewall {
         self.v6.known = None;
     }
 
-    /// Makes the next `put` check the order of the rules, which changes when the engine creates a
-    /// network.
-    pub(crate) fn recheck_order(&mut self) {
+    /// Makes the next `put` read the rules again, without treating them as unknown meanwhile.
+    pub(crate) fn recheck(&mut self) {
         self.v4.needs_check = true;
         self.v6.needs_check = true;
     }

@@ -90,12 +90,16 @@ impl Worker {
     }
 
     async fn open_firewall(&mut self, ready: &DesiredOverlay, problems: &mut Vec<Problem>) {
+        // Turning on forwarding also sets a drop policy, from which the bridges must be exempt.
+        if self.overlay.take_sysctl_change() {
+            self.firewall.recheck();
+        }
         // The engine writes a new bridge's rules after it has created the bridge, and puts them
         // ahead of swarmr's.
         if self.engine_rules.expects_rules()
             && self.tables.foreign_generation().await != self.firewall_generation
         {
-            self.firewall.recheck_order();
+            self.firewall.recheck();
         }
         if let Err(error) = self.firewall.put(ready).await {
             problems.push(error.into());
