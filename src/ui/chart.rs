@@ -32,16 +32,14 @@ impl Chart<'_> {
             (mean(&samples), "average"),
             (most(&samples), "peak"),
         ];
-        let known = stats
-            .into_iter()
-            .filter(|(measurement, _)| measurement.is_some());
+        let known = stats.into_iter().filter(|(value, _)| value.is_some());
         let known: Vec<String> = known
-            .map(|(measurement, words)| format!("{} {words}", (self.write)(measurement)))
+            .map(|(value, words)| format!("{} {words}", (self.write)(value)))
             .collect();
         let [line, area] = self.paths(&samples);
         let top = self.top(&samples);
         html! {
-            measurement.chart {
+            figure.chart {
                 figcaption id=(self.id) {
                     strong { (self.title) } " "
                     @if known.is_empty() { "no data" } @else { (known.join(", ")) }

@@ -76,7 +76,7 @@ pub(crate) fn show(visitor: &UiUser, task: &Task, query: &Query) -> Response<Bod
         div #terminal data-terminal=(TERMINAL.href()) data-nonce=(nonce)
             data-stream=(stream) {}
         noscript { p { "The terminal requires JavaScript. Use " code { "swarmr service exec -it " (option) (name) " sh" } " instead." } }
-        p #message role="status" {}
+        p #notice role="status" {}
         p {
             a #back href=(path(&["tasks", &id])) { "Back to the task" }
             " · Press Shift+Escape to move the focus from the terminal to this link."

@@ -1,6 +1,6 @@
 // Creates a terminal on the page and connects it to a shell.
 const box = document.getElementById("terminal");
-const notice = document.getElementById("said");
+const notice = document.getElementById("notice");
 
 // The terminal injects style elements, and the content security policy allows only those with the page's nonce.
 const create = document.createElement.bind(document);

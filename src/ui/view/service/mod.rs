@@ -37,7 +37,7 @@ use crate::parts::{
 /// Slots per page.
 const SLOTS: usize = 50;
 /// Maximum number of previous tasks shown per slot.
-const FORMER: usize = 5;
+const PREVIOUS_TASKS_SHOWN: usize = 5;
 /// Maximum number of routes shown.
 const ROUTES: usize = 20;
 
@@ -248,7 +248,7 @@ fn slot(ctx: &ViewContext, tasks: &[&Task]) -> Markup {
             td { (place(ctx, newest)) }
             td {
                 ol.former {
-                    @for task in previous.iter().take(FORMER) {
+                    @for task in previous.iter().take(PREVIOUS_TASKS_SHOWN) {
                         li { (task_link(task, "task")) " " (attempt(ctx, task)) }
                     }
                 }
