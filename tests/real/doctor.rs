@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::thread::sleep;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -10,6 +12,9 @@ use testhosts::{Host, Hosts, IMAGE_WEB_1, eventually};
 use super::{WAIT_LIMIT, cluster, serve};
 
 const HELD: u16 = 8099;
+/// For this long after a bridge appears, a node restores its iptables rules without recording a
+/// repair, because the engine displaces them while it writes its own.
+const ENGINE_WRITES_RULES_FOR: Duration = Duration::from_secs(10);
 
 /// Pairs of a network component and a script that damages it.
 ///
@@ -41,6 +46,7 @@ fn mended(hosts: &Hosts) -> Result<()> {
         ensure!(parts(&reports, "Remaining").is_empty(), "{reports}");
         Ok(())
     })?;
+    sleep(ENGINE_WRITES_RULES_FOR);
     hosts.each(|host| {
         for (_, script) in DAMAGE {
             host.sh(script)?.ok()?;
