@@ -16,7 +16,8 @@ use std::time::Duration;
 use self::ruleset::{BaseChain, Table};
 pub(crate) use self::ruleset::{Hook, Interface, Packet};
 use crate::balance::Protocol;
-use crate::{command, tunnel};
+use crate::command::{self, CommandError};
+use crate::tunnel;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 pub(crate) const FIREWALLD_TABLE: &str = "inet firewalld";
@@ -149,18 +150,32 @@ pub struct HostFirewall {
     /// The filter table of iptables.
     iptables: Table,
     nftables: Vec<Table>,
+    /// The errors of the programs that are installed but could not list their rules.
+    errors: Vec<String>,
 }
 
 impl HostFirewall {
-    /// Reads the host's rules. A program that is missing or fails counts as having none.
+    /// Reads the host's rules. A program that is not installed has none.
     pub async fn read() -> Self {
         let iptables = output("iptables", &["-w", "5", "-S"]).await;
-        Self::parse(&iptables, &list_nftables().await)
+        let nftables = list_nftables().await;
+        let errors = [&iptables, &nftables]
+            .into_iter()
+            .filter_map(|it| it.as_ref().err());
+        Self {
+            errors: errors.map(ToString::to_string).collect(),
+            ..Self::parse(&iptables.unwrap_or_default(), &nftables.unwrap_or_default())
+        }
     }
 
     /// Reads only the tables that swarmr cannot add its own rules to.
     pub(crate) async fn read_nftables() -> Self {
-        Self::parse("", &list_nftables().await)
+        Self::parse("", &list_nftables().await.unwrap_or_default())
+    }
+
+    /// Returns why some rules are unknown. They may block ports that the other methods do not name.
+    pub fn read_errors(&self) -> &[String] {
+        &self.errors
     }
 
     /// Parses the output of `iptables -S` and of `nft list ruleset`.
@@ -168,6 +183,7 @@ impl HostFirewall {
         Self {
             iptables: iptables::parse(iptables),
             nftables: nftables::parse(nftables),
+            errors: Vec::new(),
         }
     }
 
@@ -227,19 +243,21 @@ impl HostFirewall {
 
 /// Lists the tables that filter input or forwarded packets. Listing the whole ruleset would include
 /// swarmr's own table, which can be large.
-async fn list_nftables() -> String {
+async fn list_nftables() -> Result<String, CommandError> {
     let mut listing = String::new();
-    for table in nftables::parse(&output("nft", &["list", "chains"]).await) {
+    for table in nftables::parse(&output("nft", &["list", "chains"]).await?) {
         if !table.base_chains.is_empty() {
             let mut arguments = vec!["--terse", "list", "table"];
             arguments.extend(table.name.split(' '));
-            listing.push_str(&output("nft", &arguments).await);
+            listing.push_str(&output("nft", &arguments).await?);
         }
     }
-    listing
+    Ok(listing)
 }
 
-async fn output(program: &str, arguments: &[&str]) -> String {
-    let output = command::run(program, arguments, "", DEADLINE).await;
-    output.unwrap_or_default()
+async fn output(program: &str, arguments: &[&str]) -> Result<String, CommandError> {
+    match command::run(program, arguments, "", DEADLINE).await {
+        Err(CommandError::Missing { .. }) => Ok(String::new()),
+        result => result,
+    }
 }

@@ -26,6 +26,7 @@ const POLLING: RetryPolicy = RetryPolicy::new()
     .initial_delay(Duration::from_millis(250))
     .backoff(1.3)
     .timeout(Duration::from_secs(120));
+const REVOCATION_RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 const NONCE_RETRIES: (u32, Duration) = (5, Duration::from_millis(100));
 
 /// Repeats a step whose nonce the server rejected, which it may do at any time. The client itself
@@ -60,13 +61,21 @@ pub(super) async fn obtain(job: &Job, routing: &Routing) -> Result<IssuedCertifi
 /// Revokes a certificate that has been replaced. A failure is only logged, because its successor is
 /// in use either way.
 pub(super) async fn revoke(job: &Job, routing: &Routing, certificate: &IssuedCertificate) {
-    let revoking = async {
-        let http = AcmeHttp::new(routing)?;
-        Client { job, routing, http }.revoke(certificate).await
-    };
-    if let Err(Stop::Failed { message, .. }) = revoking.await {
-        let expires = certificate.not_after;
-        tracing::warn!(host = job.host, %expires, error = message, "cannot revoke a compromised certificate");
+    let mut delays = REVOCATION_RETRY_DELAYS.into_iter();
+    loop {
+        let attempt = async {
+            let http = AcmeHttp::new(routing)?;
+            Client { job, routing, http }.revoke(certificate).await
+        };
+        let Err(Stop::Failed { message, .. }) = attempt.await else {
+            return;
+        };
+        let Some(delay) = delays.next() else {
+            let expires = certificate.not_after;
+            tracing::error!(host = job.host, %expires, error = message, "cannot revoke a compromised certificate; ask its CA to revoke it");
+            return;
+        };
+        sleep(delay).await;
     }
 }
 

@@ -55,6 +55,27 @@ fn user_chain(cluster: &Cluster) -> Result<()> {
     Overlays::create(cluster, "later")?.carry_traffic()?;
     expect_closed().context("after new overlays were created")?;
 
+    // Engine 20.10 moves its jumps in FORWARD whenever it creates a network.
+    for round in 0..5 {
+        let name = format!("racing-{round}");
+        let churn =
+            "for i in 1 2 3 4 5 6; do docker network create churn && docker network rm churn; done";
+        std::thread::scope(|scope| {
+            let churning = scope.spawn(|| manager.sh(churn)?.ok());
+            cluster.overlay(&name, "")?;
+            cluster.service_on(manager, &name, &format!("--network {name}"))?;
+            churning.join().expect("the thread does not panic")
+        })?;
+        expect_closed().context("after the engine created networks at the same time")?;
+    }
+
+    // The order that engine 20.10 leaves for a moment.
+    if iptables("-C FORWARD -j DOCKER-ISOLATION-STAGE-1").is_ok() {
+        iptables("-I FORWARD -j DOCKER-ISOLATION-STAGE-1")?;
+        let _remove_jump = Revert(|| iptables("-D FORWARD -j DOCKER-ISOLATION-STAGE-1"));
+        expect_closed().context("with the engine's isolation rules first")?;
+    }
+
     drop(remove_rule);
     expect_open()
 }

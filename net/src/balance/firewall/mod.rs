@@ -23,6 +23,8 @@ use crate::command::{self, CommandError};
 use crate::overlay::DesiredOverlay;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(10);
+/// The most writes of one `put`. After that the rules stay unknown, and the next `put` continues.
+const MAX_WRITES: usize = 5;
 
 /// Another firewall's rules could not be read or changed.
 #[derive(Debug, Error)]
@@ -118,25 +120,37 @@ impl Filter {
             return Ok(());
         }
         self.known = None;
-        if let Some(table) = list(family).await? {
-            let desired = table.desired(&traffic);
-            // A flush of the whole ruleset resets the policy but leaves forwarding on, which would
-            // make the host a router.
-            let lost_policy =
-                self.had_drop_policy && table.own.is_empty() && !table.drops_forwarded_by_default();
-            if lost_policy {
-                restore(family, "*filter\n-P FORWARD DROP\nCOMMIT\n").await?;
-                self.had_drop_policy = false;
-                return Box::pin(self.put(family, traffic)).await;
+        // Rules are inserted by position, and the engine may move its own between the listing and
+        // the write. So only a listing that needs no change ends the loop.
+        for _ in 0..MAX_WRITES {
+            if !self.correct(family, &traffic).await? {
+                self.known = Some(traffic);
+                self.needs_check = false;
+                break;
             }
-            if table.own != desired {
-                restore(family, &table.change_to(&desired)).await?;
-            }
-            self.had_drop_policy = table.drops_forwarded_by_default() && !desired.is_empty();
         }
-        self.known = Some(traffic);
-        self.needs_check = false;
         Ok(())
+    }
+
+    /// Lists the rules and corrects them. Returns whether it changed anything.
+    async fn correct(&mut self, family: Family, traffic: &Traffic) -> Result<bool, FirewallError> {
+        let Some(table) = list(family).await? else {
+            return Ok(false);
+        };
+        // A flush of the whole ruleset resets the policy but leaves forwarding on, which would make
+        // the host a router.
+        if self.had_drop_policy && table.own.is_empty() && !table.drops_forwarded_by_default() {
+            restore(family, "*filter\n-P FORWARD DROP\nCOMMIT\n").await?;
+            self.had_drop_policy = false;
+            return Ok(true);
+        }
+        let desired = table.desired(traffic);
+        let needs_change = table.own != desired;
+        if needs_change {
+            restore(family, &table.change_to(&desired)).await?;
+        }
+        self.had_drop_policy = table.drops_forwarded_by_default() && !desired.is_empty();
+        Ok(needs_change)
     }
 
     async fn compare(

@@ -155,8 +155,10 @@ impl FilterTable {
             // Load-balanced traffic follows the administrator's rules, and precedes the engine's.
             let balanced = both_directions(" -m conntrack --ctstate DNAT");
             add(FORWARD, user_jump + 1, &balanced, "ACCEPT");
-            // Older engines move their isolation rules ahead of those whenever they create a network.
+            // Older engines move their isolation rules ahead of those whenever they create a network,
+            // and for a moment ahead of the administrator's too. Only then are these copies reached.
             if self.jump_to(ISOLATION_CHAIN).is_some() {
+                add(ISOLATION_CHAIN, 0, &balanced, USER_CHAIN);
                 add(ISOLATION_CHAIN, 0, &balanced, "ACCEPT");
             }
         } else if self.filters(FORWARD) {
@@ -292,9 +294,15 @@ mod tests {
     #[test]
     fn older_engines_get_a_copy_in_their_isolation_chain() {
         let listing = "-A FORWARD -j DOCKER-USER\n-A FORWARD -j DOCKER-ISOLATION-STAGE-1\n";
+        let to_user_chain = "-m comment --comment swarmr -j DOCKER-USER";
         assert_eq!(
-            commands(listing, &traffic(network("b"), &[]))[0],
-            format!("-I DOCKER-ISOLATION-STAGE-1 1 -o b {DNAT} {ACCEPT}")
+            commands(listing, &traffic(network("b"), &[]))[..4],
+            [
+                format!("-I DOCKER-ISOLATION-STAGE-1 1 -o b {DNAT} {to_user_chain}"),
+                format!("-I DOCKER-ISOLATION-STAGE-1 2 -i b {DNAT} {to_user_chain}"),
+                format!("-I DOCKER-ISOLATION-STAGE-1 3 -o b {DNAT} {ACCEPT}"),
+                format!("-I DOCKER-ISOLATION-STAGE-1 4 -i b {DNAT} {ACCEPT}"),
+            ]
         );
     }
 

@@ -96,16 +96,16 @@ impl Worker {
         }
         // The engine writes a new bridge's rules after it has created the bridge, and puts them
         // ahead of swarmr's.
-        if self.engine_rules.expects_rules()
-            && self.tables.foreign_generation().await != self.firewall_generation
-        {
-            self.firewall.recheck();
+        if self.engine_rules.expects_rules() {
+            // Read before `put`, so that a change during it is noticed the next time.
+            let generation = self.tables.foreign_generation().await;
+            if generation != self.firewall_generation {
+                self.firewall.recheck();
+            }
+            self.firewall_generation = generation;
         }
         if let Err(error) = self.firewall.put(ready).await {
             problems.push(error.into());
-        }
-        if self.engine_rules.expects_rules() {
-            self.firewall_generation = self.tables.foreign_generation().await;
         }
         let obstructions = self.firewall.obstructions().iter().cloned();
         problems.extend(obstructions.map(Problem::from));

@@ -63,7 +63,7 @@ pub(super) struct Worker {
     /// The value of [`Tables::foreign_generation`] at the start of the last reconcile, or of the
     /// first apply. A different value means that another program has changed the ruleset.
     foreign_generation: Option<u32>,
-    /// The same after the last check of the firewall while a bridge was new.
+    /// The same before the last check of the firewall while a bridge was new.
     firewall_generation: Option<u32>,
     /// The data plane, which serves DNS and binds published ports.
     services: Services,

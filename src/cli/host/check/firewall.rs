@@ -25,6 +25,11 @@ pub(super) fn firewall(filters: &Filters) -> Vec<Finding> {
             findings.push(Finding::warning(CHECK, got, EXPECTED, &next));
         }
     }
+    for error in filters.rules.read_errors() {
+        let got = format!("its rules cannot be read: {error}");
+        let next = "run this as root, or check by hand that the cluster's ports are open";
+        findings.push(Finding::warning(CHECK, got, EXPECTED, next));
+    }
     let reported = filters.reported.iter();
     findings.extend(reported.map(|fault| Finding::warning(CHECK, fault, "", "")));
     if findings.is_empty() {
