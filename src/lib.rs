@@ -3,7 +3,6 @@
 //! The code is in the workspace's crates, which ARCHITECTURE.md maps. This crate re-exports them under the
 //! public paths that releases have had, and `tests/public_paths.rs` checks that none is lost.
 
-pub use swarmr_access as access;
 pub use swarmr_compose as stack;
 pub use swarmr_compose::import;
 pub use swarmr_io::{clock, credential, http as post};
@@ -14,6 +13,15 @@ pub use swarmr_protocol as message;
 pub use swarmr_spec as spec;
 pub use swarmr_state::backup;
 pub use swarmr_ui as page;
+
+pub mod access {
+    pub use swarmr_access::*;
+    pub use swarmr_api_types::route::endpoint::{BodyCheck, Rule, is_namespace_aware, rule, rules};
+
+    /// Deprecated name of [`BodyCheck`].
+    #[doc(hidden)]
+    pub use self::BodyCheck as Look;
+}
 
 pub mod state {
     pub use swarmr_state::audit::{file as audit, log as trail, record};
@@ -100,9 +108,9 @@ pub mod api {
     pub use swarmr_control::request::caller::Invitation;
     pub use swarmr_control::status::status_report;
     pub use swarmr_docker_api::{
-        Body, EngineProxy, UiHandler, UiRequest, UsageSource, load_history_of, load_of, openapi,
-        serve, serve_with_tasks,
+        EngineProxy, UsageSource, load_history_of, load_of, openapi, serve, serve_with_tasks,
     };
+    pub use swarmr_http_server::{Body, UiHandler, UiRequest};
     pub use swarmr_io::engine_address::{EngineAddress, ParseEngineAddressError};
     pub use swarmr_io::fetch::fetch;
     pub use swarmr_io::task_socket::{TaskConnection, task_socket_directory};

@@ -48,7 +48,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "control",
-        "compute node_metrics daemon certificates admission events request status metrics webhooks background",
+        "compute node_metrics daemon certificates admission events request status routes volumes metrics webhooks background",
     ),
     (
         "docker-api",

@@ -1,12 +1,12 @@
 //! Authorization of remote clients, and of requests between nodes ([`nodes`]). Performs no I/O.
 //!
-//! [`rule`] gives the minimum role for each client request. For clients with the operator role, the
+//! The API's table of endpoints gives the minimum role for each client request. For clients with the operator role, the
 //! request's content and target are checked too, because they could give control of a node:
 //! operations on the state in [`proposal`], and requests for an engine in [`Policy`]. The rule is
 //! that an operator must be allowed to create the object, both as it is and as it will be.
 //!
 //! A caller's roles can be limited to namespaces. It may then make only the requests that are
-//! [namespace-aware](is_namespace_aware), and its operations pass [`namespaced_proposal`].
+//! namespace-aware, and its operations pass [`namespaced_proposal`].
 //!
 //! Requests to the Kubernetes API pass [`rbac`] first. Their operations are then checked like any other.
 
@@ -26,7 +26,6 @@ mod proposal;
 pub mod rbac;
 mod route;
 mod service;
-mod table;
 #[cfg(test)]
 mod tests;
 mod volume;
@@ -35,11 +34,10 @@ pub use container::{
     exec, new_container, new_volume, present_container, process_list, query, volume_names,
 };
 pub use image::import_source;
-pub use namespace::{conceal, conceal_rejection, delegate, dry_run, is_namespace_aware};
+pub use namespace::{conceal, conceal_rejection, delegate, dry_run};
 pub use policy::Policy;
 pub use proposal::{account_proposal, namespaced_proposal, proposal};
 pub use service::service;
-pub use table::{BodyCheck, Rule, rule, rules};
 
 use swarmr_spec::remote::ClientRole;
 
@@ -76,7 +74,3 @@ impl Denied {
         }
     }
 }
-
-/// Deprecated name of [`BodyCheck`].
-#[doc(hidden)]
-pub use self::BodyCheck as Look;

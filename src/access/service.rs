@@ -113,7 +113,7 @@ fn container(spec: &ContainerSpec, allowed: &[String], reasons: &mut Reasons) {
     let ContainerSpec {
         mounts,
         capability_add,
-        other,
+        other: _,
         image: _,
         labels: _,
         command: _,
@@ -144,7 +144,7 @@ fn container(spec: &ContainerSpec, allowed: &[String], reasons: &mut Reasons) {
         reasons.note("Mounts", mount(&mut to_json(one), allowed));
     }
     reasons.note("CapabilityAdd", capabilities(capability_add));
-    let privileges = other.get("Privileges").and_then(Value::as_object);
+    let privileges = spec.written_privileges().as_object();
     for (key, value) in privileges.into_iter().flatten() {
         let has_mode = matches!(key.as_str(), "Seccomp" | "AppArmor");
         let is_default = has_mode && value["Mode"] == "default";

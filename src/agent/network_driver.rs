@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use swarmr_net::host_firewall::HostFirewall;
 
 /// The complete desired state of this node's overlays, load balancing, network policies and DNS.
@@ -135,9 +136,9 @@ impl FakeNetworkDriver {
         self.called.send_replace(services);
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, FakeState> {
+    fn state(&self) -> parking_lot::MutexGuard<'_, FakeState> {
         // Nothing panics while holding the lock, and the record would be consistent anyway.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 

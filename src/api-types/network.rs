@@ -474,3 +474,9 @@ fn address_on(task: &swarmr_state::Task, network: NetworkId) -> Option<Ipv4Addr>
         .find(|attachment| attachment.network == network)
         .map(|attachment| attachment.address)
 }
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Pruned {
+    pub networks_deleted: Vec<String>,
+}

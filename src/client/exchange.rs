@@ -6,8 +6,8 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response};
-use hyper_util::rt::TokioIo;
 use swarmr_api_types::{IDEMPOTENCY_KEY, STALE_HEADER};
+use swarmr_io::http1;
 
 use crate::error::refusal;
 use crate::{Client, ClientError, REQUEST_ID_HEADER, Streamed, write};
@@ -145,12 +145,10 @@ impl Client {
         let writes = request.method() != Method::GET && request.method() != Method::HEAD;
         let broken = |error: hyper::Error| self.broken(writes, std::io::Error::other(error));
         let stream = self.connect().await?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
+        // The task exits when the response is dropped.
+        let (response, _) = http1::send(stream, request, tokio::spawn)
             .await
             .map_err(broken)?;
-        // The task exits when the sender and the body are dropped, that is, with this request.
-        tokio::spawn(connection.with_upgrades());
-        let response = sender.send_request(request).await.map_err(broken)?;
         if let Some(stale) = &self.stale {
             stale.note(response.headers());
         }

@@ -1,8 +1,9 @@
 //! Stale reads, which a manager serves without consulting the others.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use hyper::header::HeaderMap;
+use parking_lot::Mutex;
 use swarmr_api_types::AGE_HEADER;
 
 use crate::Client;
@@ -15,7 +16,7 @@ impl Stale {
     pub(crate) fn note(&self, headers: &HeaderMap) {
         let header = headers.get(AGE_HEADER).and_then(|age| age.to_str().ok());
         if let Some(age) = header {
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(age.to_owned());
+            *self.0.lock() = Some(age.to_owned());
         }
     }
 }
@@ -35,6 +36,6 @@ impl Client {
     /// none.
     pub fn age(&self) -> Option<String> {
         let age = self.stale.as_ref()?.0.lock();
-        age.unwrap_or_else(PoisonError::into_inner).clone()
+        age.clone()
     }
 }

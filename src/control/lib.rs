@@ -14,7 +14,9 @@ pub mod events;
 pub mod metrics;
 pub mod node_metrics;
 pub mod request;
+pub mod routes;
 pub mod status;
+pub mod volumes;
 pub mod webhooks;
 
 pub use self::background::start;

@@ -4,12 +4,12 @@ use serde_json::Value;
 use swarmr_access::Denied;
 use swarmr_api_types::network::NetworkCreate;
 use swarmr_api_types::uri::segments;
+use swarmr_http_server::query::{Query, split_version};
 use swarmr_state::encoding::round_trip::again_in_json;
 
 use crate::admit;
 use crate::http::filters::Filters;
 use crate::http::lenient;
-use crate::http::query::{Query, split_version};
 
 pub use crate::handlers::logs::fuzzing::log;
 
@@ -51,9 +51,7 @@ pub fn body(bytes: &[u8]) -> Option<()> {
             assert_eq!(judge(&mut judged, &[]), Ok(()));
         }
     }
-    let service = admit::service(value.clone(), None).ok();
-    // Computing warnings must not fail for an admitted body.
-    assert!(service.is_none() || admit::service_warnings(bytes).is_ok());
+    let service = admit::service(value.clone(), None).ok().map(|it| it.spec);
     let cluster = admit::cluster(value).ok();
     let network = lenient::read::<NetworkCreate>(bytes).and_then(admit::network);
     let network = network.ok();

@@ -7,6 +7,7 @@ pub mod engine_address;
 pub mod fetch;
 pub mod framing;
 pub mod http;
+pub mod http1;
 pub mod own_thread;
 pub mod pipe;
 pub mod probe;

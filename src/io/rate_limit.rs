@@ -2,9 +2,9 @@
 //! costs 5 ms can happen 200 times per second.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarmr_spec::NodeId;
 use tokio::time::Instant;
 
@@ -56,7 +56,7 @@ impl NodeRateLimits {
     }
 
     fn charge(&self, node: NodeId, cost: Duration, now: Instant) -> Duration {
-        let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = self.buckets.lock();
         if !buckets.contains_key(&node) {
             // A bucket that is paid off equals a new one, so removed nodes leave nothing behind.
             buckets.retain(|_, bucket| bucket.paid_at + self.burst > now);

@@ -1,11 +1,12 @@
 //! The state that all requests of one listener share. The maintenance has one of its own.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarmr_access::rbac::Rbac;
 use swarmr_control::request::RequestContext;
-use swarmr_docker_api::InProcessClient;
+use swarmr_http_server::InProcessClient;
 use swarmr_kube_model::{Kind, Registry, Status};
 use swarmr_state::State;
 use tokio::sync::watch;
@@ -75,7 +76,7 @@ impl Api {
     pub(crate) fn registry(&self, state: &State) -> Arc<Registry> {
         let definitions = Kind::CustomResourceDefinition.key();
         let written = state.documents_written(definitions);
-        let mut cache = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.registry.lock();
         match &*cache {
             Some((as_of, registry)) if *as_of == written => registry.clone(),
             _ => {
@@ -87,7 +88,7 @@ impl Api {
     }
 
     pub(crate) fn rbac(&self, state: &State) -> Arc<Rbac> {
-        let mut cache = self.rbac.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.rbac.lock();
         match &*cache {
             Some(rbac) if rbac.is_current(state) => rbac.clone(),
             _ => cache.insert(Arc::new(Rbac::new(state))).clone(),

@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use serde_json::json;
 use swarmr_control::request::WriteError;
-use swarmr_docker_api::ApiError;
+use swarmr_http_server::ApiError;
 use swarmr_kube_model::{FieldError, Resource, Status};
 use swarmr_protocol::status::{ProposeError, Unavailable};
 use swarmr_state::Rejected;

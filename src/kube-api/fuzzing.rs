@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use swarmr_control::request::RequestContext;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::managed::{self, Manager};
 use swarmr_kube_model::patch::{self, PatchType};
 use swarmr_kube_model::{Kind, Registry, Resource, Status, decode, prune};
@@ -12,7 +13,6 @@ use swarmr_state::testing::{add_node, begun_by};
 use swarmr_state::{Command, Op, Reply, State};
 
 use crate::maintenance::bootstrap::next_write;
-use crate::object::{meta, set_meta, text};
 pub use crate::pods::fuzzing::spdy;
 use crate::store::{Current, Update, operation};
 
@@ -45,7 +45,9 @@ impl Cluster {
         init.address_pools = vec![swarmr_spec::network::DEFAULT_POOL];
         init.subnet_prefix = 20;
         cluster.apply(Op::InitCluster(Box::new(init)))?;
-        while let Some(write) = next_write(&cluster.state, NOW).map_err(Status::bad_request)? {
+        while let Some(write) = next_write(&cluster.state, NOW)
+            .map_err(|error| Status::bad_request(error.to_string()))?
+        {
             cluster.apply(operation(write))?;
         }
         Ok(cluster)
@@ -58,12 +60,12 @@ impl Cluster {
             .documents(Kind::CustomResourceDefinition.key(), None);
         let registry = Registry::new(definitions.map(|it| it.json()));
         let resource = registry.find_kind(
-            text(&write.target["apiVersion"]),
-            text(&write.target["kind"]),
+            k8s::Object::new(write.target).api_version(),
+            k8s::Object::new(write.target).kind(),
         );
         let resource = resource.ok_or_else(|| Status::bad_request("unknown kind"))?;
         let namespace = if resource.namespaced { DEFAULT } else { "" };
-        let name = meta(write.target, "name");
+        let name = k8s::metadata(write.target).name();
         let current = Current::get(&self.state, resource, namespace, name);
         let patch_type = PatchType::from_content_type(write.content_type);
         let budget = Budget::default();
@@ -107,8 +109,12 @@ impl Cluster {
             admitted.map_err(|error| Status::bad_request(error.to_string()))?;
             self.apply(op)?;
         }
-        let view =
-            swarmr_kube_view::get(&self.state, resource, namespace, meta(&plan.object, "name"));
+        let view = swarmr_kube_view::get(
+            &self.state,
+            resource,
+            namespace,
+            k8s::metadata(&plan.object).name(),
+        );
         Ok(view.unwrap_or(plan.object).to_string())
     }
 
@@ -125,10 +131,9 @@ impl Cluster {
 
 fn admit(resource: &Resource, mut object: Value) -> Result<Value, Status> {
     prune(resource, &mut object)?;
-    set_meta(
-        &mut object,
-        "namespace",
-        resource.namespaced.then_some(DEFAULT),
-    );
+    k8s::Object::edit(&mut object)
+        .metadata()
+        .namespace()
+        .set(resource.namespaced.then_some(DEFAULT));
     Ok(object)
 }

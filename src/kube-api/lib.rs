@@ -21,4 +21,4 @@ pub use self::server::serve;
 #[doc(hidden)]
 pub mod fuzzing;
 
-pub type Response = hyper::Response<swarmr_docker_api::Body>;
+pub type Response = hyper::Response<swarmr_http_server::Body>;

@@ -1,25 +1,9 @@
 //! Access to the metadata of Kubernetes objects, and their resource versions.
 
 use serde_json::{Map, Value};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Resource, Status, convert};
 use swarmr_state::DocumentKey;
-
-pub(crate) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-pub(crate) fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-pub(crate) fn strings(value: &Value) -> Vec<String> {
-    items(value).iter().map(|it| text(it).to_owned()).collect()
-}
-
-/// Returns a field of the metadata, or an empty string.
-pub(crate) fn meta<'a>(object: &'a Value, field: &str) -> &'a str {
-    text(&object["metadata"][field])
-}
 
 /// Sets the field at `path` and creates its parents, or removes it if `value` is null.
 pub(crate) fn set(object: &mut Value, path: &[&str], value: Value) {
@@ -41,41 +25,26 @@ pub(crate) fn set(object: &mut Value, path: &[&str], value: Value) {
     }
 }
 
-pub(crate) fn set_meta(object: &mut Value, field: &str, value: impl Into<Value>) {
-    set(object, &["metadata", field], value.into());
-}
-
-/// Sets a list in the metadata. An empty one is left out.
-pub(crate) fn set_meta_list(object: &mut Value, field: &str, list: Vec<impl Into<Value>>) {
-    set_meta(object, field, (!list.is_empty()).then_some(list));
-}
-
 pub(crate) fn finalizers(object: &Value) -> Vec<String> {
-    strings(&object["metadata"]["finalizers"])
+    k8s::metadata(object).finalizers().to_strings()
 }
 
 pub(crate) fn has_finalizer(object: &Value, finalizer: &str) -> bool {
-    let all = items(&object["metadata"]["finalizers"]);
-    all.iter().any(|it| it == finalizer)
+    k8s::metadata(object).finalizers().any(|it| it == finalizer)
 }
 
 pub(crate) fn remove_finalizer(object: &mut Value, finalizer: &str) {
     let mut rest = finalizers(object);
     rest.retain(|it| it != finalizer);
-    set_meta_list(object, "finalizers", rest);
-}
-
-pub(crate) fn owner_references(object: &Value) -> &[Value] {
-    items(&object["metadata"]["ownerReferences"])
-}
-
-pub(crate) fn is_deleting(object: &Value) -> bool {
-    !meta(object, "deletionTimestamp").is_empty()
+    k8s::Object::edit(object)
+        .metadata()
+        .finalizers()
+        .set_unless_empty(rest);
 }
 
 pub(crate) fn key_of(resource: &Resource, object: &Value) -> DocumentKey {
-    let namespace = meta(object, "namespace");
-    let name = meta(object, "name");
+    let namespace = k8s::metadata(object).namespace();
+    let name = k8s::metadata(object).name();
     DocumentKey::new(resource.key(), namespace, name)
 }
 

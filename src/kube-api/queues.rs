@@ -2,9 +2,10 @@
 //! and each attempt costs a log entry.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarmr_state::DocumentKey;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -42,7 +43,7 @@ impl WriteQueues {
         is_shared: impl FnOnce() -> bool,
     ) -> Option<Turn> {
         let queue = {
-            let mut all = self.lock();
+            let mut all = self.0.lock();
             let (queue, writers) = all.entry(key.clone()).or_insert_with(|| {
                 let writes = 0;
                 let since = Instant::now();
@@ -66,15 +67,11 @@ impl WriteQueues {
         streak.writes += 1;
         Some(turn)
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<DocumentKey, (Queue, usize)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let mut all = self.queues.lock();
+        let mut all = self.queues.0.lock();
         match all.get_mut(&self.key) {
             Some((_, writers)) if *writers > 1 => *writers -= 1,
             _ => drop(all.remove(&self.key)),
@@ -98,6 +95,6 @@ mod tests {
         assert!(wait("b").await.is_some());
         drop(first);
         assert!(wait("a").await.is_some());
-        assert!(queues.lock().is_empty());
+        assert!(queues.0.lock().is_empty());
     }
 }

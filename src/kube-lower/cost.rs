@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::json::{entries, items, text};
+use swarmr_kube_model::k8s;
 use swarmr_spec::budget::{Budget, BudgetExceeded, OBJECT_BYTES, memory_of};
 
-use crate::json::{all_containers, entries, items, text};
-use crate::pod::affinity::{MAX_RULES, term_of};
+use crate::pod::affinity::{self, MAX_RULES};
+use crate::pod::volumes::FileSource;
 use crate::workload;
 
 /// The fields whose items are compared in pairs, also across the lists of that name in one object.
@@ -40,7 +42,7 @@ pub fn charge(kind: Kind, object: &Value, budget: &Budget) -> Result<(), BudgetE
     if !is_workload && !matches!(kind, Kind::Service | Kind::Ingress | Kind::LimitRange) {
         return Ok(());
     }
-    let spec = &object["spec"];
+    let spec = k8s::Object::new(object).spec();
     // The native spec, the template's text and the parsed template are further copies.
     budget.charge_value(spec)?;
     let mut lengths = BTreeMap::new();
@@ -53,15 +55,13 @@ pub fn charge(kind: Kind, object: &Value, budget: &Budget) -> Result<(), BudgetE
                 .iter()
                 .filter_map(|it| lengths.get(it))
                 .sum::<usize>();
-            let annotations = entries(&object["metadata"]["annotations"]);
+            let annotations = k8s::metadata(object).annotations().iter();
             let options = annotations
                 .filter(|(key, _)| key.contains("ingress."))
-                .map(|(_, value)| 4 * text(value).len());
+                .map(|(_, value)| 4 * value.len());
             budget.charge_bytes(routes.saturating_mul(NATIVE_ITEM_BYTES + options.sum::<usize>()))
         }
-        Kind::Pod => charge_pod(object, budget),
-        Kind::CronJob => charge_pod(&spec["jobTemplate"]["spec"]["template"], budget),
-        _ if is_workload => charge_pod(&spec["template"], budget),
+        _ if is_workload => charge_pod(workload::template_of(kind, object), budget),
         _ => Ok(()),
     }
 }
@@ -78,62 +78,60 @@ fn count_items<'a>(value: &'a Value, lengths: &mut BTreeMap<&'a str, usize>) {
     }
 }
 
-fn charge_pod(template: &Value, budget: &Budget) -> Result<(), BudgetExceeded> {
-    let pod = &template["spec"];
-    let shared = memory_of(&pod["securityContext"]);
+fn charge_pod(template: k8s::PodTemplateSpec<'_>, budget: &Budget) -> Result<(), BudgetExceeded> {
+    let pod = template.spec();
+    let shared = memory_of(pod.security_context().json());
     let mut sources = BTreeMap::new();
-    for volume in items(&pod["volumes"]) {
-        let mounted = ["hostPath", "nfs", "persistentVolumeClaim"]
-            .iter()
-            .map(|it| text_bytes(&volume[it]));
-        sources.insert(text(&volume["name"]), mounted.sum::<usize>());
+    for volume in pod.volumes() {
+        let mounted = [
+            volume.host_path().json(),
+            volume.nfs().json(),
+            volume.persistent_volume_claim().json(),
+        ];
+        sources.insert(
+            volume.name(),
+            mounted.into_iter().map(text_bytes).sum::<usize>(),
+        );
         // Each file names its ConfigMap or Secret.
-        for holder in [volume]
-            .into_iter()
-            .chain(items(&volume["projected"]["sources"]))
-        {
-            for source in [&holder["configMap"], &holder["secret"]] {
-                let name = text(&source["name"]).len() + text(&source["secretName"]).len();
-                budget.charge_bytes(name.saturating_mul(items(&source["items"]).len()))?;
-            }
+        for source in FileSource::of_volume(volume) {
+            budget.charge_bytes(source.name.len().saturating_mul(source.items.len()))?;
         }
     }
-    for container in all_containers(pod) {
+    for container in pod.all_containers() {
         budget.charge_bytes(NATIVE_ITEM_BYTES + shared)?;
-        for mount in items(&container["volumeMounts"]) {
-            let source = sources.get(text(&mount["name"])).unwrap_or(&0);
+        for mount in container.volume_mounts() {
+            let source = sources.get(mount.name()).unwrap_or(&0);
             budget.charge_bytes(NATIVE_ITEM_BYTES + source)?;
         }
     }
-    for (_, lists) in entries(&pod["affinity"]) {
-        for term in entries(lists)
-            .flat_map(|(_, list)| items(list))
-            .map(term_of)
-        {
-            charge_affinity(term, &template["metadata"]["labels"], budget)?;
-        }
+    for (term, _) in affinity::terms(pod, true).chain(affinity::terms(pod, false)) {
+        charge_affinity(term, template.metadata().labels(), budget)?;
     }
     Ok(())
 }
 
 /// A term becomes one rule for each combination of values, and each is rebuilt for each expression.
-fn charge_affinity(term: &Value, labels: &Value, budget: &Budget) -> Result<(), BudgetExceeded> {
-    let selector = &term["labelSelector"];
-    let expressions = items(&selector["matchExpressions"]);
-    let choices = expressions
-        .iter()
-        .map(|it| items(&it["values"]).len().max(1));
+fn charge_affinity(
+    term: k8s::PodAffinityTerm<'_>,
+    labels: k8s::Map<'_, &str>,
+    budget: &Budget,
+) -> Result<(), BudgetExceeded> {
+    let selector = term.label_selector();
+    let expressions = selector.match_expressions().len();
+    let choices = selector
+        .match_expressions()
+        .map(|it| it.values().len().max(1));
     let rules = choices.fold(1, usize::saturating_mul).min(MAX_RULES);
-    let own = items(&term["matchLabelKeys"])
-        .iter()
-        .map(|key| text(key).len() + text(&labels[text(key)]).len());
+    let own = term
+        .match_label_keys()
+        .map(|key| key.len() + labels.get(key).len());
     let rule_bytes = OBJECT_BYTES
-        + memory_of(&selector["matchLabels"])
+        + memory_of(selector.match_labels().json())
         + own.sum::<usize>()
-        + memory_of(&term["matchLabelKeys"]);
-    let keys = entries(&selector["matchLabels"]).count() + expressions.len();
-    budget.charge_bytes(rules.saturating_mul(rule_bytes + OBJECT_BYTES * expressions.len()))?;
-    budget.charge_steps((4 * rules * keys).saturating_mul(expressions.len()))
+        + memory_of(term.match_label_keys().json());
+    let keys = selector.match_labels().len() + expressions;
+    budget.charge_bytes(rules.saturating_mul(rule_bytes + OBJECT_BYTES * expressions))?;
+    budget.charge_steps((4 * rules * keys).saturating_mul(expressions))
 }
 
 fn text_bytes(object: &Value) -> usize {

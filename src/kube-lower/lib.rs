@@ -17,6 +17,7 @@ mod tests;
 mod workload;
 
 use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Resource, Status};
 use swarmr_spec::ServiceId;
 use swarmr_state::{DocumentScope, Op, State};
@@ -133,7 +134,9 @@ fn admit(
     match kind {
         Kind::Pod => workload::bare_pod::admit(lowering, object)?,
         Kind::Service => service::assign_node_ports(lowering, object)?,
-        Kind::PersistentVolumeClaim => storage::admit_claim(lowering, object)?,
+        Kind::PersistentVolumeClaim => {
+            storage::admit_claim(lowering, k8s::PersistentVolumeClaim::new(object))?
+        }
         _ => {}
     }
     quota::admit(lowering, object)

@@ -2,9 +2,8 @@
 
 use serde_json::Value;
 use swarmr_kube_model::FieldError;
+use swarmr_kube_model::k8s;
 use swarmr_spec::validate::Problem;
-
-use crate::json::items;
 
 /// Parts of native field paths, and the fields of a container that they come from.
 const CONTAINER_FIELDS: [(&str, &str); 11] = [
@@ -54,7 +53,11 @@ pub(crate) fn by_prefix(problems: &[Problem], paths: &[(&str, &str)]) -> Vec<Fie
 }
 
 /// Converts the problems of a service whose pod spec is `pod`, at `pod_path` of its workload.
-pub(crate) fn of_service(problems: &[Problem], pod: &Value, pod_path: &str) -> Vec<FieldError> {
+pub(crate) fn of_service(
+    problems: &[Problem],
+    pod: k8s::PodSpec<'_>,
+    pod_path: &str,
+) -> Vec<FieldError> {
     let path = |field: &str| match container_path(field, pod) {
         Some(container) => {
             let mut fields = CONTAINER_FIELDS.iter();
@@ -77,7 +80,7 @@ fn find<'a>(paths: &[(&str, &'a str)], field: &str) -> Option<&'a str> {
 }
 
 /// `Swarmr.Containers` holds the init containers, and then all other containers but the first.
-fn container_path(field: &str, pod: &Value) -> Option<String> {
+fn container_path(field: &str, pod: k8s::PodSpec<'_>) -> Option<String> {
     let main = [
         "TaskTemplate.ContainerSpec",
         "TaskTemplate.Resources",
@@ -88,10 +91,8 @@ fn container_path(field: &str, pod: &Value) -> Option<String> {
     }
     let (index, _) = field.strip_prefix("Swarmr.Containers[")?.split_once(']')?;
     let index: usize = index.parse().ok()?;
-    Some(
-        match index.checked_sub(items(&pod["initContainers"]).len()) {
-            Some(peer) => format!("containers[{}]", peer + 1),
-            None => format!("initContainers[{index}]"),
-        },
-    )
+    Some(match index.checked_sub(pod.init_containers().len()) {
+        Some(peer) => format!("containers[{}]", peer + 1),
+        None => format!("initContainers[{index}]"),
+    })
 }

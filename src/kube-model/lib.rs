@@ -1,6 +1,6 @@
 //! Kubernetes' schemas, encodings, defaults, validation and patches.
 //!
-//! Objects are JSON values, described by one generated table. A write passes through
+//! Objects are JSON values, described by one generated table and read through [`k8s`]. A write passes through
 //! [`decode::body`], [`prune`], [`complete`], [`prepare`] and [`validate`], in that order. For a
 //! client's request, the variants named `_within` charge one [`swarmr_spec::budget::Budget`].
 
@@ -9,6 +9,7 @@ mod custom;
 pub mod decode;
 mod defaults;
 pub mod json;
+pub mod k8s;
 pub mod managed;
 pub mod names;
 pub mod patch;

@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 use crate::json::{
     Object, field, items, object_at, objects_mut, same_except, set, set_default, text,
 };
+use crate::k8s;
+use crate::time;
 use crate::{Kind, Resource};
 
 /// The class of a claim that names none.
@@ -28,19 +30,23 @@ pub fn prepare(resource: &Resource, object: &mut Value, current: Option<&Value>)
         };
     }
     let generation = generation(resource, object, current);
-    match (object["metadata"].as_object_mut(), generation) {
-        (Some(metadata), Some(generation)) => set(metadata, "generation", generation),
-        (Some(metadata), None) => drop(metadata.remove("generation")),
-        (None, _) => {}
+    if k8s::metadata(object).is_set() {
+        k8s::Object::edit(object)
+            .metadata()
+            .generation()
+            .set_unless_empty(generation);
     }
 }
 
 fn generation(resource: &Resource, object: &Value, current: Option<&Value>) -> Option<i64> {
-    let old = current.unwrap_or(&Value::Null);
-    let same_metadata = |name: &str| object["metadata"][name] == old["metadata"][name];
-    let same_content = |status| same_except(object, old, &["apiVersion", "metadata", status]);
+    let new = k8s::Object::new(object);
+    let old = current.map(k8s::Object::new).unwrap_or_default();
+    let same_content =
+        |status| same_except(object, old.json(), &["apiVersion", "metadata", status]);
     let is_same = match resource.kind {
-        Kind::Deployment => object["spec"] == old["spec"] && same_metadata("annotations"),
+        Kind::Deployment => {
+            new.spec() == old.spec() && new.metadata().annotations() == old.metadata().annotations()
+        }
         Kind::Pod
         | Kind::ReplicaSet
         | Kind::StatefulSet
@@ -52,18 +58,20 @@ fn generation(resource: &Resource, object: &Value, current: Option<&Value>) -> O
         | Kind::IngressClass
         | Kind::NetworkPolicy
         | Kind::PriorityClass
-        | Kind::CustomResourceDefinition => object["spec"] == old["spec"],
-        Kind::EndpointSlice => same_content("") && same_metadata("labels"),
+        | Kind::CustomResourceDefinition => new.spec() == old.spec(),
+        Kind::EndpointSlice => {
+            same_content("") && new.metadata().labels() == old.metadata().labels()
+        }
         Kind::Custom if resource.has_subresource("status") => same_content("status"),
         Kind::Custom => same_content(""),
-        _ => return old["metadata"]["generation"].as_i64(),
+        _ => return old.metadata().generation(),
     };
-    let previous = old["metadata"]["generation"].as_i64().unwrap_or(0);
+    let previous = old.metadata().generation().unwrap_or(0);
     Some(previous.saturating_add((!is_same).into()).max(1))
 }
 
 fn job(job: &mut Object, is_new: bool) -> Option<()> {
-    if is_new && field(job, "spec")["manualSelector"] != true {
+    if is_new && k8s::JobSpec::new(field(job, "spec")).manual_selector() != Some(true) {
         let [name, uid] = ["name", "uid"].map(|it| field(job, "metadata")[it].clone());
         let selector = object_at(job, "spec.selector.matchLabels")?;
         set_default(selector, "batch.kubernetes.io/controller-uid", uid.clone());
@@ -74,16 +82,23 @@ fn job(job: &mut Object, is_new: bool) -> Option<()> {
         }
     }
     // A Job without labels gets those of its pods, including the generated ones.
-    let labels = field(job, "spec")["template"]["metadata"]
-        .get("labels")?
+    let labels = k8s::JobSpec::new(field(job, "spec"))
+        .template()
+        .metadata()
+        .labels()
+        .if_set()?
+        .json()
         .clone();
     set_default(object_at(job, "metadata")?, "labels", labels);
     Some(())
 }
 
 fn claim(claim: &mut Object) -> Option<()> {
-    let annotations = &field(claim, "metadata")["annotations"];
-    if annotations["volume.beta.kubernetes.io/storage-class"].is_null() {
+    let annotations = k8s::ObjectMeta::new(field(claim, "metadata")).annotations();
+    if annotations
+        .find("volume.beta.kubernetes.io/storage-class")
+        .is_none()
+    {
         let spec = object_at(claim, "spec")?;
         set_default(spec, "storageClassName", DEFAULT_STORAGE_CLASS);
     }
@@ -100,7 +115,9 @@ fn add_finalizer(object: &mut Object, finalizer: &str) {
 }
 
 fn namespace(namespace: &mut Object, current: Option<&Value>) -> Option<()> {
-    let name = field(namespace, "metadata")["name"].clone();
+    let name = k8s::ObjectMeta::new(field(namespace, "metadata"))
+        .name()
+        .to_owned();
     let labels = object_at(namespace, "metadata.labels")?;
     set(labels, "kubernetes.io/metadata.name", name);
     match current {
@@ -111,9 +128,10 @@ fn namespace(namespace: &mut Object, current: Option<&Value>) -> Option<()> {
 }
 
 fn daemon_set(object: &mut Object, current: Option<&Value>) -> Option<()> {
-    let old = current.unwrap_or(&Value::Null);
-    let previous = text(&old["metadata"]["annotations"][TEMPLATE_GENERATION]);
-    let is_changed = field(object, "spec")["template"] != old["spec"]["template"];
+    let old = current.map(k8s::DaemonSet::new).unwrap_or_default();
+    let previous = old.metadata().annotations().get(TEMPLATE_GENERATION);
+    let is_changed =
+        k8s::DaemonSetSpec::new(field(object, "spec")).template() != old.spec().template();
     let generation = (previous.parse::<u64>().unwrap_or(0)).saturating_add(is_changed.into());
     let annotations = object_at(object, "metadata.annotations")?;
     set(annotations, TEMPLATE_GENERATION, generation.to_string());
@@ -123,13 +141,15 @@ fn daemon_set(object: &mut Object, current: Option<&Value>) -> Option<()> {
 /// Keeps the address and ports that were allocated, and aligns the two forms of the address.
 fn service(service: &mut Object, current: Option<&Value>) -> Option<()> {
     let spec = object_at(service, "spec").filter(|it| field(it, "type") != "ExternalName")?;
-    let old = &current.unwrap_or(&Value::Null)["spec"];
-    let is_new_address = spec.contains_key("clusterIP") && spec["clusterIP"] != old["clusterIP"];
-    if is_new_address && *field(spec, "clusterIPs") == old["clusterIPs"] {
+    let old = current.map(k8s::Service::new).unwrap_or_default().spec();
+    let is_new_address = spec
+        .get("clusterIP")
+        .is_some_and(|it| it != old.cluster_ip());
+    if is_new_address && field(spec, "clusterIPs") == old.cluster_ips().json() {
         spec.remove("clusterIPs");
     }
-    if !old["clusterIP"].is_null() {
-        set_default(spec, "clusterIP", old["clusterIP"].clone());
+    if !old.cluster_ip().is_empty() {
+        set_default(spec, "clusterIP", old.cluster_ip());
     }
     if let Some(address) = spec.get("clusterIP").cloned() {
         set_default(spec, "clusterIPs", vec![address]);
@@ -139,11 +159,13 @@ fn service(service: &mut Object, current: Option<&Value>) -> Option<()> {
     if !matches!(text(field(spec, "type")), "NodePort" | "LoadBalancer") {
         return None;
     }
-    let node_port = |port: &Value| port["nodePort"].as_i64();
-    let ports = items(field(spec, "ports")).iter();
-    let used = BTreeSet::from_iter(ports.filter_map(node_port));
+    let ports = items(field(spec, "ports"))
+        .iter()
+        .map(k8s::ServicePort::new);
+    let used = BTreeSet::from_iter(ports.filter_map(|it| it.node_port()));
     let held = BTreeMap::from_iter(
-        (items(&old["ports"]).iter()).filter_map(|it| Some((text(&it["name"]), node_port(it)?))),
+        old.ports()
+            .filter_map(|it| Some((it.name(), it.node_port()?))),
     );
     for port in objects_mut(spec, "ports") {
         let previous = held.get(text(field(port, "name")));
@@ -156,17 +178,19 @@ fn service(service: &mut Object, current: Option<&Value>) -> Option<()> {
 
 /// A definition is served from the moment that it is stored, so it is established at once.
 fn definition(definition: &mut Object) -> Option<()> {
-    let spec = field(definition, "spec");
-    let versions = items(&spec["versions"]);
+    let spec = k8s::CustomResourceDefinitionSpec::new(field(definition, "spec"));
     // Versions differ only in name, so nothing has to be migrated before one is removed.
-    let previous = items(&field(definition, "status")["storedVersions"]).iter();
-    let is_defined = |name: &&Value| versions.iter().any(|it| it["name"] == **name);
+    let previous =
+        k8s::CustomResourceDefinitionStatus::new(field(definition, "status")).stored_versions();
+    let is_defined = |name: &&str| spec.versions().any(|it| it.name() == *name);
     let mut stored = Vec::from_iter(previous.filter(is_defined));
-    let storage = &versions.iter().find(|it| it["storage"] == true)?["name"];
+    let storage = spec.versions().find(|it| it.storage())?.name();
     if !stored.contains(&storage) {
         stored.push(storage);
     }
-    let since = &field(definition, "metadata")["creationTimestamp"];
+    let since = k8s::ObjectMeta::new(field(definition, "metadata"))
+        .creation_timestamp()
+        .map(time::format);
     let condition = |name: &str, reason: &str, message: &str| {
         json!({
             "type": name,
@@ -177,7 +201,7 @@ fn definition(definition: &mut Object) -> Option<()> {
         })
     };
     let status = json!({
-        "acceptedNames": spec["names"],
+        "acceptedNames": spec.names().json(),
         "storedVersions": stored,
         "conditions": [
             condition("NamesAccepted", "NoConflicts", "no conflicts found"),

@@ -4,39 +4,49 @@ use serde_json::Value;
 use swarmr_spec::selector::{LabelSelector, Operator, Requirement};
 use swarmr_spec::service::Labels;
 
-use crate::json::{entries, items, lookup, strings, text};
+use crate::json::lookup;
+use crate::k8s;
 use crate::validation::names;
 use crate::{Kind, Resource, Status};
 
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidSelector {
+    #[error("{0:?} is not a valid label selector operator")]
+    UnknownOperator(String),
+    #[error("the operator {0} needs at least one value")]
+    MissingValues(String),
+    #[error("the operator {0} takes no values")]
+    UnexpectedValues(String),
+}
+
 /// Reads `matchLabels` and `matchExpressions`. Null is read as the empty selector, which matches
 /// everything, so a caller for which it matches nothing must check that first.
-pub fn from_json(value: &Value) -> Result<LabelSelector, String> {
-    let mut selector = LabelSelector::default();
-    for (key, value) in entries(&value["matchLabels"]) {
-        let value = text(value).to_owned();
-        selector.match_labels.insert(key.clone(), value);
-    }
-    for expression in items(&value["matchExpressions"]) {
-        let name = text(&expression["operator"]);
-        let values = strings(&expression["values"]);
+pub fn from_json(value: k8s::LabelSelector<'_>) -> Result<LabelSelector, InvalidSelector> {
+    let mut selector = LabelSelector {
+        match_labels: value.match_labels().to_labels(),
+        ..LabelSelector::default()
+    };
+    for expression in value.match_expressions() {
+        let name = expression.operator();
+        let values = expression.values().to_strings();
         let operator = match name {
             "In" => Operator::In,
             "NotIn" => Operator::NotIn,
             "Exists" => Operator::Exists,
             "DoesNotExist" => Operator::DoesNotExist,
-            _ => return Err(format!("{name:?} is not a valid label selector operator")),
+            _ => return Err(InvalidSelector::UnknownOperator(name.to_owned())),
         };
         match (operator, values.is_empty()) {
             (Operator::In | Operator::NotIn, true) => {
-                return Err(format!("the operator {name} needs at least one value"));
+                return Err(InvalidSelector::MissingValues(name.to_owned()));
             }
             (Operator::Exists | Operator::DoesNotExist, false) => {
-                return Err(format!("the operator {name} takes no values"));
+                return Err(InvalidSelector::UnexpectedValues(name.to_owned()));
             }
             _ => {}
         }
         selector.match_expressions.push(Requirement {
-            key: text(&expression["key"]).to_owned(),
+            key: expression.key().to_owned(),
             operator,
             values,
             ..Requirement::default()
@@ -170,8 +180,8 @@ impl Filter {
     }
 
     pub fn matches(&self, object: &Value) -> bool {
-        let labels = &object["metadata"]["labels"];
-        self.accepts_labels(|key| labels[key].as_str())
+        let labels = k8s::metadata(object).labels();
+        self.accepts_labels(|key| labels.find(key))
             && self.fields.iter().all(|term| term.matches(object))
     }
 }

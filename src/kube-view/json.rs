@@ -1,20 +1,22 @@
-//! Accessors and builders for the JSON of Kubernetes objects.
+//! Builders for the JSON of Kubernetes objects.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use swarmr_kube_model::json::is_zero;
-pub(crate) use swarmr_kube_model::json::{entries, items, lookup, text};
+pub(crate) use swarmr_kube_model::json::{lookup, text};
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::quantity::Quantity;
 use swarmr_kube_model::{Kind, selector, time};
 pub(crate) use swarmr_spec::kubernetes::hash;
 use swarmr_spec::{Timestamp, kubernetes};
 use swarmr_state::{Document, DocumentKey, State};
 
-pub(crate) fn number(value: &Value) -> u64 {
-    value.as_u64().unwrap_or_default()
+/// Converts a count that is missing when it is zero.
+pub(crate) fn number(value: Option<i64>) -> u64 {
+    checked(value).unwrap_or_default()
 }
 
 /// Formats the JSON of a label selector.
-pub(crate) fn selector_text(value: &Value) -> String {
+pub(crate) fn selector_text(value: k8s::LabelSelector<'_>) -> String {
     selector::from_json(value).map_or_else(|_| "<error>".to_owned(), |it| selector::to_text(&it))
 }
 
@@ -39,32 +41,18 @@ pub(crate) fn compact(mut object: Value, required: &[&str]) -> Value {
     object
 }
 
-/// Sets or, if it is empty, removes a field of an object.
-pub(crate) fn set(object: &mut Value, key: &str, value: Value) {
-    if is_zero(&value) {
-        remove(object, key)
-    } else {
-        object[key] = value;
-    }
-}
-
 pub(crate) fn remove(object: &mut Value, key: &str) {
     if let Value::Object(fields) = object {
         fields.remove(key);
     }
 }
 
-/// Appends to a list, which need not exist yet.
-pub(crate) fn push(list: &mut Value, item: Value) {
-    match list {
-        Value::Array(list) => list.push(item),
-        other => *other = Value::Array(vec![item]),
-    }
-}
-
 /// Sets the version of an object that last changed at log index `index`.
 pub(crate) fn set_version(object: &mut Value, index: u64) {
-    object["metadata"]["resourceVersion"] = version(index).into();
+    k8s::Object::edit(object)
+        .metadata()
+        .resource_version()
+        .set(version(index));
 }
 
 pub(crate) fn version(index: u64) -> String {
@@ -91,18 +79,18 @@ pub(crate) fn stored(document: &Document) -> Value {
 /// Returns the type and metadata of an object that has no document.
 pub(crate) fn computed(
     kind: Kind,
-    (namespace, name): (&str, &str),
+    namespace: &str,
+    name: &str,
     uid: &str,
     created_at: Timestamp,
 ) -> Value {
     let resource = kind.resource();
-    let mut metadata = Map::new();
-    metadata.insert("name".into(), name.into());
+    let mut metadata = json!({"name": name, "uid": uid, "creationTimestamp": stamp(created_at)});
     if resource.namespaced {
-        metadata.insert("namespace".into(), namespace.into());
+        k8s::ObjectMeta::edit(&mut metadata)
+            .namespace()
+            .set(namespace);
     }
-    metadata.insert("uid".into(), uid.into());
-    metadata.insert("creationTimestamp".into(), stamp(created_at));
     json!({"apiVersion": resource.api_version(), "kind": resource.kind_name, "metadata": metadata})
 }
 
@@ -146,10 +134,11 @@ pub(crate) fn condition(
 }
 
 pub(crate) fn remove_annotation(object: &mut Value, key: &str) {
-    let metadata = &mut object["metadata"];
-    let mut annotations = metadata["annotations"].take();
+    let mut object = k8s::Object::edit(object);
+    let mut metadata = object.metadata();
+    let mut annotations = metadata.annotations().take();
     remove(&mut annotations, key);
-    set(metadata, "annotations", annotations);
+    metadata.annotations().set_unless_empty(annotations);
 }
 
 pub(crate) fn write(out: &mut Vec<u8>, value: &impl serde::Serialize) {

@@ -22,13 +22,13 @@ mod workload;
 use std::sync::Arc;
 
 use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::selector::Filter;
 use swarmr_kube_model::{Kind, Resource};
 use swarmr_state::{State, Task};
 
 pub use self::cluster::storage::{RECLAIM_POLICY, is_retained};
 use self::delta::Delta;
-use self::json::text;
 pub use self::table::table;
 pub use self::workload::budget::blocking_budget;
 pub use self::workload::scale::scale;
@@ -107,7 +107,7 @@ pub fn changes(
             json::set_version(object, after.index());
         }
         let is_replaced = (change.before.as_ref().zip(change.after.as_ref()))
-            .is_some_and(|(old, new)| old["metadata"]["uid"] != new["metadata"]["uid"]);
+            .is_some_and(|(old, new)| k8s::metadata(old).uid() != k8s::metadata(new).uid());
         if is_replaced {
             changes.push(Change {
                 before: change.before.take(),
@@ -128,9 +128,9 @@ pub fn pod_task(state: &State, namespace: &str, name: &str) -> Option<Arc<Task>>
 
 /// Removes the fields that a view added to a document, and that lowering would take for a request.
 pub fn remove_computed(state: &State, resource: &Resource, object: &mut Value) {
-    let metadata = &object["metadata"];
-    let namespace = text(&metadata["namespace"]);
-    let name = text(&metadata["name"]);
+    let metadata = k8s::metadata(object);
+    let namespace = metadata.namespace();
+    let name = metadata.name();
     let stored = || json::document(state, resource.kind, namespace, name).map(|it| it.json());
     match resource.kind {
         Kind::Deployment => json::remove_annotation(object, workload::REVISION_ANNOTATION),
@@ -140,9 +140,12 @@ pub fn remove_computed(state: &State, resource: &Resource, object: &mut Value) {
             }
         }
         Kind::PersistentVolumeClaim => {
-            let own = cluster::storage::volume_name(text(&metadata["uid"]));
-            if object["spec"]["volumeName"] == own {
-                json::remove(&mut object["spec"], "volumeName");
+            let own = cluster::storage::volume_name(metadata.uid());
+            if k8s::PersistentVolumeClaim::new(object).spec().volume_name() == own {
+                k8s::PersistentVolumeClaim::edit(object)
+                    .spec()
+                    .volume_name()
+                    .take();
             }
         }
         _ => {}

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::quantity::Quantity;
 use swarmr_protocol::load::{Loads, Usage, WINDOW_S};
 use swarmr_spec::extension::Measure;
@@ -11,16 +12,17 @@ use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::State;
 
 use crate::cluster::node;
-use crate::json::{self, computed, items, stamp, text};
+use crate::json::{self, computed, stamp};
 use crate::pod::find;
 use crate::workload::autoscaler;
 
 fn sample(kind: Kind, key: (&str, &str), labels: Value, at: Timestamp, now: Timestamp) -> Value {
-    let mut object = computed(kind, key, "", now);
-    json::remove(&mut object["metadata"], "uid");
-    json::set(&mut object["metadata"], "labels", labels);
-    object["timestamp"] = stamp(at);
-    object["window"] = format!("{WINDOW_S}s").into();
+    let mut object = computed(kind, key.0, key.1, "", now);
+    let mut sample = k8s::NodeMetrics::edit(&mut object);
+    sample.metadata().uid().take();
+    sample.metadata().labels().set_unless_empty(labels);
+    sample.timestamp().set(stamp(at));
+    sample.window().set(format!("{WINDOW_S}s"));
     object
 }
 
@@ -42,7 +44,9 @@ pub fn nodes(state: &State, loads: &Loads, now: Timestamp) -> Vec<Value> {
         let name = state.kubernetes_node_name(node);
         let labels = json!(node::labels(node, &name));
         let mut object = sample(Kind::NodeMetrics, ("", &name), labels, load.at, now);
-        object["usage"] = usage(load.usage.cores, load.usage.memory_bytes)?;
+        k8s::NodeMetrics::edit(&mut object)
+            .usage()
+            .set(usage(load.usage.cores, load.usage.memory_bytes)?);
         Some((name, object))
     });
     BTreeMap::from_iter(samples).into_values().collect()
@@ -77,7 +81,9 @@ pub fn pods(state: &State, loads: &Loads, namespace: Option<&str>, now: Timestam
         let key = (pod.namespace, &*pod.name);
         let labels = json!(state.pod_labels(task));
         let mut object = sample(Kind::PodMetrics, key, labels, at, now);
-        object["containers"] = Some(containers).filter(|it| !it.is_empty())?.into();
+        k8s::PodMetrics::edit(&mut object)
+            .containers()
+            .set(Some(containers).filter(|it| !it.is_empty())?);
         Some(object)
     });
     samples.collect()
@@ -95,8 +101,8 @@ pub fn add_current(state: &State, loads: &Loads, autoscaler: &mut Value) {
         let known = Vec::from_iter(usages.iter().filter_map(|it| amount(it)));
         (!known.is_empty()).then(|| known.iter().sum::<f64>() / known.len() as f64)
     };
-    let current = |metric: &Value| {
-        let name = text(&metric["resource"]["name"]);
+    let current = |metric: k8s::MetricSpec<'_>| {
+        let name = metric.resource().name();
         let (measure, used, average) = match name {
             "cpu" => {
                 let used = nano_cpus(mean(&|it| it.cores)?);
@@ -107,25 +113,32 @@ pub fn add_current(state: &State, loads: &Loads, autoscaler: &mut Value) {
                 (Measure::Memory, used, json::bytes(used))
             }
             _ => {
-                let metric = &metric["pods"]["metric"];
-                let value = mean(&|it| it.custom.get(text(&metric["name"])).copied())?;
+                let metric = metric.pods().metric();
+                let value = mean(&|it| it.custom.get(metric.name()).copied())?;
                 let current =
                     json!({"averageValue": Quantity::from_milli((value * 1e3) as i64).to_string()});
                 return Some(
-                    json!({"type": "Pods", "pods": {"metric": metric, "current": current}}),
+                    json!({"type": "Pods", "pods": {"metric": metric.json(), "current": current}}),
                 );
             }
         };
         let mut current = json!({"averageValue": average});
         if let Some(share) = service.spec.share_of(measure) {
             let percent = used.saturating_mul(100) / share;
-            current["averageUtilization"] = percent.min(i32::MAX.into()).into();
+            k8s::MetricValueStatus::edit(&mut current)
+                .average_utilization()
+                .set(percent.min(i32::MAX.into()));
         }
         Some(json!({"type": "Resource", "resource": {"name": name, "current": current}}))
     };
     // Clients match the two lists by position, so an unknown value keeps its place.
-    let metrics = items(&autoscaler["spec"]["metrics"]).iter();
+    let metrics = k8s::HorizontalPodAutoscaler::new(autoscaler)
+        .spec()
+        .metrics();
     let metrics = metrics.map(|it| current(it).unwrap_or_else(|| json!({"type": ""})));
-    let metrics = metrics.collect();
-    json::set(&mut autoscaler["status"], "currentMetrics", metrics);
+    let metrics = Value::from_iter(metrics);
+    k8s::HorizontalPodAutoscaler::edit(autoscaler)
+        .status()
+        .current_metrics()
+        .set_unless_empty(metrics);
 }

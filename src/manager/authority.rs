@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use anyhow::anyhow;
 use swarmr_net::identity::{Ca, PeerIdentity, Role as CertificateRole, Token};
 use swarmr_spec::{NodeId, Role, Timestamp, TokenId};
 use swarmr_state::Cluster;
@@ -108,8 +109,8 @@ pub(crate) fn validate_token(
     cluster: &Cluster,
     text: &str,
     now: Timestamp,
-) -> Result<TokenGrant, String> {
-    let token = Token::parse(text).map_err(|error| error.to_string())?;
+) -> anyhow::Result<TokenGrant> {
+    let token = Token::parse(text)?;
     let ours = |text: &str| Token::parse(text).ok();
     let manager = ours(&cluster.join_tokens.manager);
     let worker = ours(&cluster.join_tokens.worker);
@@ -125,9 +126,10 @@ pub(crate) fn validate_token(
     let same_cluster = manager.is_some_and(|ours| ours.digest() == token.digest());
     let lasting = |role| Ok(TokenGrant { role, token: None });
     match (same_cluster, is_manager, is_worker, made) {
-        (false, ..) => Err("the join token belongs to another cluster: \
+        (false, ..) => Err(anyhow!(
+            "the join token belongs to another cluster: \
              get this cluster's token with swarmr join-token worker (or manager) on a manager"
-            .to_owned()),
+        )),
         (true, true, ..) => lasting(Role::Manager),
         (true, false, true, _) => lasting(Role::Worker),
         (true, false, false, Some(made)) => match made.problem(now) {
@@ -135,14 +137,13 @@ pub(crate) fn validate_token(
                 role: made.role,
                 token: Some(made.id),
             }),
-            Some(problem) => Err(format!(
+            Some(problem) => Err(anyhow!(
                 "the join token is no longer valid: {problem}; create a new one with swarmr token create on a manager"
             )),
         },
-        (true, false, false, None) => {
-            Err("the join token is not valid: it may have been rotated; \
+        (true, false, false, None) => Err(anyhow!(
+            "the join token is not valid: it may have been rotated; \
              get the current one with swarmr join-token worker (or manager) on a manager"
-                .to_owned())
-        }
+        )),
     }
 }

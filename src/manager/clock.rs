@@ -5,9 +5,10 @@
 //! of the daemon does not either.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarmr_io::clock::{Clock, boot_id, uptime};
 use swarmr_plan::{ClockReading, SteadyClock};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
@@ -52,21 +53,21 @@ impl ClusterClock {
 
     /// Whether steady time has stopped depending on the wall clock.
     pub(crate) fn is_set(&self) -> bool {
-        self.lock().boot().is_some()
+        self.steady.lock().boot().is_some()
     }
 
     pub(crate) fn steady(&self, state: &State) -> Timestamp {
-        self.lock().now(state, self.read())
+        self.steady.lock().now(state, self.read())
     }
 
     /// Returns the timestamp for a command. Only the leader calls this, once it has caught up.
     pub(crate) fn stamp(&self, state: &State) -> Timestamp {
-        self.lock().start(state, self.read())
+        self.steady.lock().start(state, self.read())
     }
 
     /// See [`SteadyClock::jump`].
     pub(crate) fn jump(&self, state: &State) -> Option<Nanos> {
-        self.lock().jump(state, self.read())
+        self.steady.lock().jump(state, self.read())
     }
 
     /// Continues the steady time that an earlier daemon saved since the host booted.
@@ -74,12 +75,8 @@ impl ClusterClock {
         // Without a usable file, the time comes from the leader or from the wall clock.
         let saved = tokio::fs::read_to_string(dir.join(FILE)).await;
         if let Some(boot) = saved.ok().and_then(|text| parse(&text, &boot_id()?)) {
-            self.lock().set(boot, Nanos::ZERO);
+            self.steady.lock().set(boot, Nanos::ZERO);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, SteadyClock> {
-        self.steady.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn read(&self) -> ClockReading {
@@ -137,7 +134,7 @@ async fn synchronize(store: &Store, status: &Status) -> Duration {
     match ask(store.pool(), node, addr, &request, SYNC_DEADLINE).await {
         Ok(ControlResponse::SteadyTime(steady)) => {
             let halfway = Nanos(asked.0.midpoint(uptime().0));
-            store.clock().lock().set(steady, halfway);
+            store.clock().steady.lock().set(steady, halfway);
             SYNC_EVERY
         }
         // A leader of an older release does not know the request.
@@ -152,7 +149,7 @@ async fn save(clock: &ClusterClock, dir: &Path, saved: &mut Option<Timestamp>) {
     let is_news = |boot: &Timestamp| {
         saved.is_none_or(|saved| (*boot - saved).0.saturating_abs() > SAVE_ABOVE.0)
     };
-    let boot = clock.lock().boot();
+    let boot = clock.steady.lock().boot();
     let Some((boot, id)) = boot.filter(is_news).and_then(|it| Some((it, boot_id()?))) else {
         return;
     };

@@ -52,7 +52,7 @@ pub(crate) async fn answer(
         ControlRequest::IsMember { raft_id } => is_member(store, from, raft_id).await,
         ControlRequest::HandOver { to } => match store.hand_over_from_here(to).await {
             Ok(()) => ControlResponse::Done,
-            Err(why) => ControlResponse::Refused(why),
+            Err(error) => ControlResponse::Refused(format!("{error:#}")),
         },
         ControlRequest::SteadyTime if store.status().is_leader() && store.clock().is_set() => {
             ControlResponse::SteadyTime(store.clock().steady(&store.state()))

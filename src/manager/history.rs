@@ -2,9 +2,10 @@
 //! sequence of their differences. States share their unchanged parts.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarmr_state::State;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -42,7 +43,7 @@ struct Entry {
 impl History {
     /// Adds the state after a log entry of `bytes` bytes.
     pub(crate) fn push(&self, state: Arc<State>, bytes: usize, at: Instant) {
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         entries.bytes += bytes;
         entries.states.push_back(Entry { state, bytes, at });
         if entries.states.len() == 2 {
@@ -55,14 +56,14 @@ impl History {
     }
 
     pub(crate) fn clear(&self) {
-        let previous = std::mem::take(&mut *self.lock());
+        let previous = std::mem::take(&mut *self.entries.lock());
         drop(previous);
     }
 
     /// Returns the newest state whose index is at most `index`, followed by later ones. Returns
     /// `None` if the history does not reach back that far.
     pub(crate) fn since(&self, index: u64) -> Option<Vec<Arc<State>>> {
-        let entries = self.lock();
+        let entries = self.entries.lock();
         let first = entries
             .states
             .partition_point(|it| it.state.index() <= index)
@@ -75,16 +76,12 @@ impl History {
     pub(crate) async fn expire_when_idle(self: Arc<Self>) {
         loop {
             self.grown.notified().await;
-            while self.lock().states.len() > 1 {
+            while self.entries.lock().states.len() > 1 {
                 tokio::time::sleep(EXPIRY_INTERVAL).await;
-                let expired = self.lock().expire(Instant::now());
+                let expired = self.entries.lock().expire(Instant::now());
                 drop(expired);
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

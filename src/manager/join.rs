@@ -2,10 +2,12 @@
 //! it responds on its advertised address.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use swarmr_net::quic::{Connection, Endpoint, Peer, Pool, PoolOptions, serve_calls};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::join::{AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest};
@@ -44,7 +46,7 @@ pub(crate) struct Grants {
 
 impl Grants {
     fn add(&self, node: NodeId, ticket: TokenGrant) -> bool {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         waiting.retain(|_, (_, since)| since.elapsed() < GRANT_TTL);
         if waiting.len() >= GRANTS_MAX {
             return false;
@@ -54,7 +56,7 @@ impl Grants {
     }
 
     fn ticket(&self, node: NodeId) -> Option<TokenGrant> {
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = self.waiting.lock();
         waiting
             .get(&node)
             .filter(|(_, since)| since.elapsed() < GRANT_TTL)
@@ -62,10 +64,7 @@ impl Grants {
     }
 
     fn used(&self, node: NodeId) {
-        self.waiting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&node);
+        self.waiting.lock().remove(&node);
     }
 }
 
@@ -120,6 +119,7 @@ async fn grant(
         match authority::validate_token(cluster, &request.token, store.cluster_time(&state)) {
             Ok(ticket) => ticket,
             Err(why) => {
+                let why = format!("{why:#}");
                 tracing::warn!(from = %peer.addr, why, "join request denied");
                 return JoinReply::Denied(why);
             }
@@ -184,7 +184,7 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
         }
     }
     if let Err(why) = check_node_limit(&store.state(), node, NODES_MAX) {
-        return AdmitReply::Refused(why);
+        return AdmitReply::Refused(format!("{why:#}"));
     }
     let add = AddNode {
         id: node,
@@ -238,11 +238,11 @@ async fn dial_back(
 }
 
 /// Fails if admitting `node` would give the cluster more than `limit` nodes.
-fn check_node_limit(state: &State, node: NodeId, limit: usize) -> Result<(), String> {
+fn check_node_limit(state: &State, node: NodeId, limit: usize) -> anyhow::Result<()> {
     if state.nodes().len() < limit || state.node(node).is_some() {
         Ok(())
     } else {
-        Err(format!(
+        Err(anyhow!(
             "the cluster has reached the limit of {limit} nodes: remove nodes that are gone with \
              swarmr node rm"
         ))
@@ -311,8 +311,9 @@ mod tests {
             state.apply(index, Command::new(state.clock(), op));
         }
         let check = |node, limit| check_node_limit(&state, NodeId::from_bits(node), limit);
-        assert_eq!((check(3, 3), check(2, 2)), (Ok(()), Ok(())));
-        let error = check(3, 2).unwrap_err();
+        check(3, 3).unwrap();
+        check(2, 2).unwrap();
+        let error = check(3, 2).unwrap_err().to_string();
         assert!(error.contains("the limit of 2 nodes"), "{error}");
     }
 }

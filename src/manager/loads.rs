@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 use swarmr_plan::{Measured, RequestCounts, RoutedTraffic, ScalingMetrics, add_routed_traffic};
 use swarmr_protocol::load::{Loads, NodeLoad, Usage};
 use swarmr_spec::{NodeId, ServiceId, TaskId};
@@ -139,9 +140,9 @@ impl LoadReader {
         answer
     }
 
-    fn last_answers(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Arc<CachedUsage>>> {
+    fn last_answers(&self) -> parking_lot::MutexGuard<'_, BTreeMap<NodeId, Arc<CachedUsage>>> {
         // Poisoning is harmless, because no update leaves the map inconsistent.
-        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.answers.lock()
     }
 }
 

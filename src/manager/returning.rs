@@ -1,6 +1,7 @@
 //! Reissues certificates to members whose certificate expired while they were offline. They are
 //! identified by their key.
 
+use anyhow::bail;
 use bytes::Bytes;
 use swarmr_net::identity::requested_key;
 use swarmr_net::quic::{Connection, Peer, serve_calls};
@@ -47,12 +48,17 @@ async fn reissue_certificate(store: &Store, request: &ReturnRequest) -> ReturnRe
         );
     };
     let issued = requested_key(&request.csr_pem)
-        .map_err(|error| error.to_string())
+        .map_err(anyhow::Error::from)
         .and_then(|key| may_return(node, &hexadecimal(&key), store.now()))
         .and_then(|()| {
             let role = (node.spec.role, Some(state.index()));
-            authority::issue(cluster, &request.csr_pem, node.id, role, None)
-                .map_err(|error| error.to_string())
+            Ok(authority::issue(
+                cluster,
+                &request.csr_pem,
+                node.id,
+                role,
+                None,
+            )?)
         });
     match issued {
         Ok(issued) => {
@@ -64,6 +70,7 @@ async fn reissue_certificate(store: &Store, request: &ReturnRequest) -> ReturnRe
             }
         }
         Err(why) => {
+            let why = why.to_string();
             tracing::warn!(node = %node.id, why, "refused to renew a node's expired certificate");
             ReturnReply::Refused(why)
         }
@@ -71,25 +78,23 @@ async fn reissue_certificate(store: &Store, request: &ReturnRequest) -> ReturnRe
 }
 
 /// Checks whether a member with this key may get a new certificate.
-fn may_return(node: &Node, key: &str, now: Timestamp) -> Result<(), String> {
+fn may_return(node: &Node, key: &str, now: Timestamp) -> anyhow::Result<()> {
     let again =
         "run swarmr leave --force on it and swarmr node rm on a manager, then join it again";
     let Some(known) = &node.description.certificate else {
-        return Err(format!("no key is registered for this node: {again}"));
+        bail!("no key is registered for this node: {again}");
     };
     if known.key != key {
-        return Err(format!(
-            "the key does not match the node's registered key: {again}"
-        ));
+        bail!("the key does not match the node's registered key: {again}");
     }
     if node.status.has_left() {
-        return Err(format!("this node has left the cluster: {again}"));
+        bail!("this node has left the cluster: {again}");
     }
     if now > known.expires_at + RETURN_WITHIN {
-        return Err(format!(
+        bail!(
             "its certificate expired at {}, more than 30 days ago: {again}",
             known.expires_at
-        ));
+        );
     }
     Ok(())
 }
@@ -160,8 +165,8 @@ mod tests {
             ..NodeCertificate::default()
         }));
         let after = |days: i64| expired + Nanos::from_secs(days * 24 * 3_600);
-        assert_eq!(may_return(&known, "aa", after(30)), Ok(()));
-        let refused = |node: &Node, key, now| may_return(node, key, now).unwrap_err();
+        may_return(&known, "aa", after(30)).unwrap();
+        let refused = |node: &Node, key, now| may_return(node, key, now).unwrap_err().to_string();
         assert!(refused(&known, "aa", after(31)).contains("more than 30 days"));
         assert!(refused(&known, "bb", after(1)).contains("does not match"));
 

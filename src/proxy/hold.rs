@@ -1,13 +1,12 @@
 //! Requests that wait for a service that was scaled to zero.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::limits::HOLD_TIMEOUT;
-use crate::lock;
 use crate::proxy::Shared;
 use crate::refusal::Refusal;
 use crate::table::Route;
@@ -30,7 +29,7 @@ impl Held {
     }
 
     fn enter<'a>(&'a self, service: &'a str, limit: usize) -> Option<Place<'a>> {
-        let mut counts = lock(&self.counts);
+        let mut counts = self.counts.lock();
         let count = counts.entry(service.to_owned()).or_default();
         if *count >= limit {
             return None;
@@ -47,7 +46,7 @@ impl Held {
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        let mut counts = lock(&self.held.counts);
+        let mut counts = self.held.counts.lock();
         match counts.get_mut(self.service) {
             Some(count) if *count > 1 => *count -= 1,
             _ => {

@@ -25,15 +25,8 @@ mod tests;
 mod timer;
 mod tls;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use config::{Backend, Certificate, Config, Route, Target};
 pub use passwords::check_passwords;
 pub use proxy::Proxy;
 pub use stats::{LATENCY_BOUNDS_MS, Stats, TargetStats, TaskStats};
 pub use tls::check_certificate;
-
-/// A panic in one connection must not stop the others.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

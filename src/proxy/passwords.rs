@@ -1,16 +1,16 @@
 //! Basic authentication (RFC 7617) against htpasswd lines with bcrypt hashes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
 use crate::limits::{MAX_BCRYPT_COST, MAX_PASSWORD_CHECKS, MAX_WAITING_PASSWORD_CHECKS};
-use crate::lock;
 use crate::refusal::Refusal;
 
 /// Checks that a secret can be used for basic authentication. The error quotes nothing from it.
@@ -121,7 +121,7 @@ impl Verifier {
         // Salted with the hash, which clients do not know, so comparing digests reveals nothing.
         let salted = Sha256::new().chain_update(hash).chain_update(&password);
         let digest: [u8; 32] = salted.finalize().into();
-        let is_accepted = || user.is_some_and(|user| *lock(&user.accepted) == Some(digest));
+        let is_accepted = || user.is_some_and(|user| *user.accepted.lock() == Some(digest));
         if is_accepted() {
             return Ok(());
         }
@@ -139,7 +139,7 @@ impl Verifier {
         let check = move || (bcrypt::verify(password, &hash).unwrap_or(false), running);
         match (user, tokio::task::spawn_blocking(check).await) {
             (Some(user), Ok((true, _running))) => {
-                *lock(&user.accepted) = Some(digest);
+                *user.accepted.lock() = Some(digest);
                 Ok(())
             }
             _ => Err(Refusal::UNAUTHORIZED),

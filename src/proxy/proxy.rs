@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -15,9 +16,9 @@ use crate::config::Config;
 use crate::hold::Held;
 use crate::limits::Limits;
 use crate::passwords::Verifier;
+use crate::server;
 use crate::stats::Stats;
 use crate::table::Table;
-use crate::{lock, server};
 
 /// Clones share their routes, counters and connections to backends.
 #[derive(Clone)]
@@ -60,7 +61,7 @@ impl Proxy {
     /// rest applies. Requests in flight finish on their backends.
     pub fn configure(&self, config: Config) -> Vec<String> {
         let shared = &self.0;
-        let _one_at_a_time = lock(&shared.configuring);
+        let _one_at_a_time = shared.configuring.lock();
         let (table, problems) = Table::build(config, &shared.table.load(), &shared.endpoints);
         let table = Arc::new(table);
         // In this order, a request that finds its backend removed also finds the new table.

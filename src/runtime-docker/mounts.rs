@@ -4,29 +4,22 @@
 //! them with an error that names the option.
 
 use bollard::models::Mount as ApiMount;
-use serde_json::Value;
 use swarmr_runtime::RuntimeError;
 use swarmr_spec::container::Mount;
+use swarmr_spec::mount_options::MountOption;
 
-/// Mount options that need a newer API: (group, field, user-facing name, minor API version, engine
+/// Mount options that need a newer API: (option, user-facing name, minor API version, engine
 /// version). `ReadOnlyNonRecursive` is absent because older engines always behave that way.
-const NEWER: [(&str, &str, &str, usize, &str); 4] = [
+const NEWER: [(MountOption, &str, usize, &str); 4] = [
+    (MountOption::CreateMountpoint, "bind-create-src", 42, "23"),
     (
-        "BindOptions",
-        "CreateMountpoint",
-        "bind-create-src",
-        42,
-        "23",
-    ),
-    (
-        "BindOptions",
-        "ReadOnlyForceRecursive",
+        MountOption::ReadOnlyForceRecursive,
         "bind-recursive=readonly",
         44,
         "25",
     ),
-    ("VolumeOptions", "Subpath", "volume-subpath", 45, "26"),
-    ("TmpfsOptions", "Options", "options of a tmpfs", 46, "27"),
+    (MountOption::VolumeSubpath, "volume-subpath", 45, "26"),
+    (MountOption::TmpfsFlags, "options of a tmpfs", 46, "27"),
 ];
 /// First minor API version that supports image mounts.
 const IMAGES: usize = 48;
@@ -52,11 +45,11 @@ fn render(mount: &Mount, minor: usize) -> Result<ApiMount, RuntimeError> {
     if mount.kind.as_deref() == Some("image") && minor < IMAGES {
         return Err(too_old("type=image", "28"));
     }
-    for (group, name, option, since, engine) in NEWER {
-        let value = mount.options.get(group).and_then(|group| group.get(name));
-        let is_set = !matches!(value, None | Some(Value::Null | Value::Bool(false)));
-        if is_set && value != Some(&Value::from("")) && minor < since {
-            return Err(too_old(option, engine));
+    for (option, name, since, engine) in NEWER {
+        let value = mount.option(option);
+        let is_set = !value.is_null() && *value != false && value != "";
+        if is_set && minor < since {
+            return Err(too_old(name, engine));
         }
     }
     let rendered = serde_json::to_value(mount).and_then(|mut value| {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use serde_json::Value;
 use swarmr_protocol::volume::VolumeUser;
 use swarmr_spec::container::Mount;
+use swarmr_spec::mount_options::MountOption;
 
 /// Label that marks an anonymous volume, whose name the engine generated. Engines before Docker 23
 /// do not set it.
@@ -40,14 +40,11 @@ impl EngineVolume {
 
     /// Returns the volume that the engine creates when `mount` names a volume that does not exist.
     pub fn of_mount(mount: &Mount) -> Self {
-        let options = mount.options.get("VolumeOptions").unwrap_or(&Value::Null);
-        let config = &options["DriverConfig"];
-        let map = |value: &Value| serde_json::from_value(value.clone()).unwrap_or_default();
-        let driver = config["Name"].as_str().filter(|name| !name.is_empty());
+        let driver = Some(mount.volume_driver()).filter(|name| !name.is_empty());
         Self {
             driver: driver.unwrap_or("local").to_owned(),
-            labels: map(&options["Labels"]),
-            options: map(&config["Options"]),
+            labels: mount.option_map(MountOption::VolumeLabels),
+            options: mount.option_map(MountOption::DriverOptions),
             ..Self::local(&mount.source)
         }
     }

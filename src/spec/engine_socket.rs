@@ -3,9 +3,8 @@
 
 use std::path::Path;
 
-use serde_json::json;
-
 use crate::container::Mount;
+use crate::mount_options::MountOption;
 
 /// The paths at which stack files expect to find the engine's socket on the host.
 pub const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
@@ -14,7 +13,6 @@ pub const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock
 /// clients drop unknown fields of a mount when they update a service, and `Consistency` is the only
 /// free-text field of a bind mount that they keep. Engines on Linux ignore the field.
 const BARE_ENGINE: &str = "bare-engine";
-const FIELD: &str = "Consistency";
 
 impl Mount {
     pub fn is_bind(&self) -> bool {
@@ -36,11 +34,11 @@ impl Mount {
     }
 
     pub fn is_bare_engine(&self) -> bool {
-        self.options.get(FIELD).is_some_and(|it| it == BARE_ENGINE)
+        self.option(MountOption::Consistency) == BARE_ENGINE
     }
 
     pub fn set_bare_engine(&mut self) {
-        self.options.insert(FIELD.to_owned(), json!(BARE_ENGINE));
+        self.set_option(MountOption::Consistency, BARE_ENGINE);
     }
 }
 

@@ -7,7 +7,7 @@ use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{ConfigId, ContainerSpec, SecretId};
 
@@ -75,6 +75,24 @@ impl FileKind {
         }
     }
 
+    /// Returns a reference as Docker's clients send it. `id` is empty until it is resolved.
+    pub fn reference(self, id: &str, name: &str, target: &FileTarget<'_>) -> Value {
+        json!({"File": target, self.id_key(): id, self.name_key(): name})
+    }
+
+    /// Returns the name of the secret or config that a reference points to.
+    pub fn name_in(self, reference: &Value) -> Option<&str> {
+        reference[self.name_key()].as_str()
+    }
+
+    pub fn set_id(self, reference: &mut Value, id: &str) {
+        reference[self.id_key()] = id.into();
+    }
+
+    pub fn set_name(self, reference: &mut Value, name: &str) {
+        reference[self.name_key()] = name.into();
+    }
+
     fn id(self, reference: &Value) -> Option<FileId> {
         let text = reference[self.id_key()].as_str()?;
         match self {
@@ -82,6 +100,23 @@ impl FileKind {
             Self::Config => text.parse().ok().map(FileId::Config),
         }
     }
+}
+
+/// The path, owner and mode of a reference's file.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct FileTarget<'a> {
+    pub name: &'a str,
+    #[serde(rename = "UID")]
+    pub uid: &'a str,
+    #[serde(rename = "GID")]
+    pub gid: &'a str,
+    pub mode: u32,
+}
+
+/// Returns a reference's target as it is written.
+pub fn target_in(reference: &Value) -> &str {
+    reference["File"]["Name"].as_str().unwrap_or_default()
 }
 
 /// A file that is mounted into a container.
@@ -123,7 +158,7 @@ impl FileReference {
             .id(reference)
             .ok_or_else(|| format!("{word} not found: {name}"))?;
         let file = &reference["File"];
-        let target = text(&file["Name"]);
+        let target = target_in(reference).to_owned();
         if target.is_empty() || target.ends_with('/') || target.split('/').any(|it| it == "..") {
             return Err(format!(
                 "{word} {name} needs a target (File.Name): the path of a file in the container"
@@ -160,6 +195,16 @@ impl ContainerSpec {
         secrets.chain(self.configs.iter().map(|it| (FileKind::Config, it)))
     }
 
+    pub fn written_files_mut(&mut self) -> impl Iterator<Item = (FileKind, &mut Value)> {
+        let secrets = self.secrets.iter_mut().map(|it| (FileKind::Secret, it));
+        secrets.chain(self.configs.iter_mut().map(|it| (FileKind::Config, it)))
+    }
+
+    /// Returns whether a config is meant for the runtime instead of a file, as on Windows.
+    pub fn has_runtime_config(&self) -> bool {
+        self.configs.iter().any(|it| !it["Runtime"].is_null())
+    }
+
     /// Returns the valid references. In a validated spec, all of them are valid.
     pub fn files(&self) -> impl Iterator<Item = FileReference> {
         self.written_files()
@@ -175,42 +220,31 @@ impl ContainerSpec {
     /// Gives references that have no ID yet a placeholder ID, so that their other fields can be
     /// validated.
     pub fn presume_files(&mut self) {
-        for (kind, references) in [
-            (FileKind::Secret, &mut self.secrets),
-            (FileKind::Config, &mut self.configs),
-        ] {
-            for reference in references {
-                if reference[kind.id_key()] == "" {
-                    reference[kind.id_key()] = SecretId::from_bits(1).to_string().into();
-                }
+        for (kind, reference) in self.written_files_mut() {
+            if reference[kind.id_key()] == "" {
+                kind.set_id(reference, &SecretId::from_bits(1).to_string());
             }
         }
     }
 
     /// Renames the references that have no ID yet.
     pub(crate) fn rename_unresolved_files(&mut self, rename: impl Fn(&str) -> String) {
-        for (kind, references) in [
-            (FileKind::Secret, &mut self.secrets),
-            (FileKind::Config, &mut self.configs),
-        ] {
-            for reference in references.iter_mut().filter(|it| kind.id(it).is_none()) {
-                if let Some(Value::String(name)) = reference.get_mut(kind.name_key()) {
-                    *name = rename(name);
-                }
+        for (kind, reference) in self.written_files_mut() {
+            if let Some(name) = kind
+                .name_in(reference)
+                .filter(|_| kind.id(reference).is_none())
+            {
+                let name = rename(name);
+                kind.set_name(reference, &name);
             }
         }
     }
 
     /// Rewrites every reference to a secret or config in `from` so that it refers to `to`.
     pub fn redirect_files(&mut self, from: &BTreeSet<FileId>, to: FileId) {
-        for (kind, references) in [
-            (FileKind::Secret, &mut self.secrets),
-            (FileKind::Config, &mut self.configs),
-        ] {
-            for reference in references {
-                if kind.id(reference).is_some_and(|id| from.contains(&id)) {
-                    reference[kind.id_key()] = to.to_string().into();
-                }
+        for (kind, reference) in self.written_files_mut() {
+            if kind.id(reference).is_some_and(|id| from.contains(&id)) {
+                kind.set_id(reference, &to.to_string());
             }
         }
     }
@@ -218,8 +252,6 @@ impl ContainerSpec {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn reference(target: &str, mode: Value) -> Value {

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
-
 use crate::container::Mount;
+use crate::mount_options::MountOption;
 use crate::template::ORDINAL;
 use crate::{ContainerSpec, ServiceSpec, TaskSpec};
 
@@ -69,8 +68,9 @@ impl Mount {
 
     /// Returns the path within the volume that is mounted instead of its root, if one is set.
     pub fn sub_path(&self) -> Option<&str> {
-        let path = self.options.get("VolumeOptions")?.get("Subpath")?;
-        path.as_str().filter(|path| !path.is_empty())
+        self.option(MountOption::VolumeSubpath)
+            .as_str()
+            .filter(|path| !path.is_empty())
     }
 
     pub fn name_scope(&self) -> NameScope {
@@ -101,31 +101,9 @@ impl Mount {
             && actions.all(|action| action.trim_start().starts_with('.') && !action.contains('|'))
     }
 
-    /// The values of the volume's labels and driver options, in which placeholders are expanded.
-    pub fn volume_templates(&mut self) -> Vec<&mut String> {
-        let groups = self
-            .options
-            .get_mut("VolumeOptions")
-            .and_then(Value::as_object_mut);
-        let maps = groups
-            .into_iter()
-            .flatten()
-            .filter_map(|(name, group)| match name.as_str() {
-                "Labels" => group.as_object_mut(),
-                "DriverConfig" => group.get_mut("Options")?.as_object_mut(),
-                _ => None,
-            });
-        let texts = maps.flatten().filter_map(|(_, value)| match value {
-            Value::String(text) => Some(text),
-            _ => None,
-        });
-        texts.collect()
-    }
-
     /// The `pin` option as it was written.
     pub fn pin_text(&self) -> Option<&str> {
-        let labels = self.options.get("VolumeOptions")?.get("Labels")?;
-        labels.get(PIN_LABEL)?.as_str()
+        self.option(MountOption::VolumeLabels)[PIN_LABEL].as_str()
     }
 
     /// Returns the `pin` option, which sets whether tasks are bound to the node that has the
@@ -135,49 +113,30 @@ impl Mount {
     }
 
     pub fn set_pin(&mut self, pin: bool) {
-        let options = self.options.entry("VolumeOptions".to_owned()).or_default();
-        if !options.is_object() {
-            *options = json!({});
-        }
-        if !options["Labels"].is_object() {
-            options["Labels"] = json!({});
-        }
-        options["Labels"][PIN_LABEL] = pin.to_string().into();
+        self.insert_option(MountOption::VolumeLabels, PIN_LABEL, &pin.to_string());
     }
 
     fn clear_pin(&mut self) {
-        let Some(Value::Object(options)) = self.options.get_mut("VolumeOptions") else {
-            return;
-        };
-        if let Some(Value::Object(labels)) = options.get_mut("Labels") {
-            labels.remove(PIN_LABEL);
-            if labels.is_empty() {
-                options.remove("Labels");
-            }
-        }
-        if options.is_empty() {
-            self.options.remove("VolumeOptions");
-        }
+        self.remove_volume_label(PIN_LABEL);
     }
 
     /// Returns the host directory or device that the mount's driver options expose, if any.
     pub fn volume_host_path(&self) -> Option<String> {
-        let config = self.options.get("VolumeOptions")?.get("DriverConfig")?;
-        let options = serde_json::from_value(config.get("Options")?.clone()).ok()?;
-        host_path(config["Name"].as_str().unwrap_or_default(), &options).map(str::to_owned)
+        host_path(
+            self.volume_driver(),
+            &self.option_map(MountOption::DriverOptions),
+        )
+        .map(str::to_owned)
     }
 
     /// Returns whether the mount's driver options show that the data is not on the node's disk,
     /// because the volume is a tmpfs or network storage.
     pub fn keeps_no_local_data(&self) -> bool {
-        let options = self.options.get("VolumeOptions");
-        let Some(config) = options.and_then(|options| options.get("DriverConfig")) else {
-            return false;
-        };
-        let driver = config["Name"].as_str().unwrap_or_default();
-        let kind = config["Options"]["type"].as_str().unwrap_or_default();
+        let kind = self.option(MountOption::DriverOptions)["type"]
+            .as_str()
+            .unwrap_or_default();
         let options = BTreeMap::from([("type".to_owned(), kind.to_owned())]);
-        kind == "tmpfs" || is_network_storage(driver, &options)
+        kind == "tmpfs" || is_network_storage(self.volume_driver(), &options)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use hyper::Response;
 use hyper::header::{CACHE_CONTROL, HeaderValue};
-use swarmr_docker_api::{Body, whole};
+use swarmr_http_server::{Body, whole};
 
 use crate::parts::path;
 use crate::reply;

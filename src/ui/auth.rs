@@ -2,12 +2,13 @@
 //! link or a password.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest as _, Sha256};
 use swarmr_api_types::format::short_id;
 use swarmr_control::request::caller::Invitation;
-use swarmr_docker_api::{InProcessClient, UiRequest, is_of_another_page};
+use swarmr_http_server::{InProcessClient, UiRequest, is_of_another_page};
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Nanos, Timestamp};
 
@@ -203,7 +204,7 @@ fn find(table: &Mutex<Table>, secret: &str, now: Timestamp) -> Option<Arc<Invita
 }
 
 fn lock(table: &Mutex<Table>) -> MutexGuard<'_, Table> {
-    table.lock().unwrap_or_else(PoisonError::into_inner)
+    table.lock()
 }
 
 fn mark(secret: &str) -> SecretHash {

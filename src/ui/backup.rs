@@ -12,7 +12,7 @@ use swarmr_api_types::uri::encode;
 use swarmr_api_types::volume::{self, CopyStatus, VolumeCopy};
 use swarmr_api_types::volume_archive::ARCHIVE_TYPE;
 use swarmr_client::{Streamed, target};
-use swarmr_docker_api::{Body, Query, Refusal};
+use swarmr_http_server::{Body, Query, Refusal};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 

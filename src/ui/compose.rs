@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::panic::resume_unwind;
-use std::sync::{Mutex, PoisonError};
 
 use hyper::{Response, StatusCode};
 use maud::{Markup, html};
+use parking_lot::Mutex;
 use swarmr_api_types::uri::encode;
 use swarmr_client::deploy::{
     ChangeLog, DeployError, DeployMode, DeployOptions, Reporter, ResolvePolicy, deploy as place,
@@ -15,7 +15,7 @@ use swarmr_client::deploy::{
 use swarmr_compose::{
     Content, Files, Finding, Folder, Outcome, Request, Stack, Variables, stack_name,
 };
-use swarmr_docker_api::{Body, Query, Refusal};
+use swarmr_http_server::{Body, Query, Refusal};
 use swarmr_spec::remote::ClientRole;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -221,12 +221,12 @@ struct ProgressLog(Mutex<Vec<String>>);
 
 impl ProgressLog {
     fn note(&self, line: &str) {
-        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.0.lock();
         lines.push(line.trim_end().to_owned());
     }
 
     fn lines(self) -> Vec<String> {
-        self.0.into_inner().unwrap_or_else(PoisonError::into_inner)
+        self.0.into_inner()
     }
 }
 

@@ -3,7 +3,7 @@
 use hyper::{Response, StatusCode};
 use maud::{DOCTYPE, Markup, html};
 use swarmr_api_types::format::namespace::grants;
-use swarmr_docker_api::{Body, PAGE, UiRequest};
+use swarmr_http_server::{Body, PAGE, UiRequest};
 use swarmr_spec::namespace::DEFAULT;
 
 use crate::asset::{FEED, ICON, SCRIPT, STYLE};

@@ -1,6 +1,6 @@
 //! The web UI, which every manager serves.
 //!
-//! A request arrives from [`swarmr_docker_api`] as a [`UiRequest`]. `auth` authenticates it, `view` renders
+//! A request arrives from [`swarmr_http_server`] as a [`UiRequest`]. `auth` authenticates it, `view` renders
 //! the view from a `context`, `layout` wraps it in a page, and `live` pushes later changes. `feed`
 //! streams logs and events. Each action in `change` is an API request, which is authorized like any
 //! other client's. `compose` deploys stacks, `backup` downloads volumes, and `shell` opens a shell in a task's container.
@@ -37,7 +37,7 @@ use maud::html;
 use swarmr_api_types::uri::segments;
 use swarmr_control::compute;
 use swarmr_control::request::caller::Invitation;
-use swarmr_docker_api::{Body, Query, UiHandler, UiRequest};
+use swarmr_http_server::{Body, Query, UiHandler, UiRequest};
 use swarmr_spec::Timestamp;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::FindError;

@@ -14,7 +14,7 @@ use hyper::body::Frame;
 use serde_json::json;
 use swarmr_api_types::uri::encode;
 use swarmr_control::compute;
-use swarmr_docker_api::{Body, Query, UiRequest};
+use swarmr_http_server::{Body, Query, UiRequest};
 use swarmr_state::State;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::sleep;

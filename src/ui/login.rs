@@ -5,7 +5,7 @@ use hyper::{Response, StatusCode};
 use maud::html;
 use swarmr_api_types::format::age;
 use swarmr_api_types::format::namespace::grants;
-use swarmr_docker_api::{Body, UiRequest, is_of_another_page};
+use swarmr_http_server::{Body, UiRequest, is_of_another_page};
 
 use crate::auth::{Authenticator, LINK_LIFETIME, cookie_name};
 use crate::layout::{Layout, home};

@@ -8,7 +8,7 @@ use swarmr_api_types::format::{age, short_id, word};
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::uri::encode;
 use swarmr_compose::NAMESPACE;
-use swarmr_docker_api::PAGE;
+use swarmr_http_server::PAGE;
 use swarmr_spec::Timestamp;
 use swarmr_spec::service::Labels;
 use swarmr_state::objects::rejected::Kind;

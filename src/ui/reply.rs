@@ -6,7 +6,7 @@ use hyper::header::{
 };
 use hyper::{Response, StatusCode};
 use maud::Markup;
-use swarmr_docker_api::{Body, whole};
+use swarmr_http_server::{Body, whole};
 
 /// Forbids external resources, inline scripts and styles, and framing.
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; \

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use swarmr_api_types::http_route::RouteInfo;
 use swarmr_client::target;
 use swarmr_control::compute;
-use swarmr_docker_api::{InProcessClient, list_routes};
+use swarmr_control::routes::list_routes;
+use swarmr_http_server::InProcessClient;
 use swarmr_spec::ServiceId;
 
 use crate::context::{QuerySchedule, why};

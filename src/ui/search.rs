@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use swarmr_api_types::format::natural;
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::uri::encode;
-use swarmr_docker_api::{Body, Query};
+use swarmr_http_server::{Body, Query};
 use swarmr_state::{Named as _, State};
 
 use crate::auth::UiUser;

@@ -16,7 +16,7 @@ use serde::Deserialize;
 use serde_json::json;
 use swarmr_api_types::uri::encode;
 use swarmr_client::{Client, ClientError, Upgraded, target};
-use swarmr_docker_api::{Body, Query, UiRequest, is_of_another_page, whole};
+use swarmr_http_server::{Body, Query, UiRequest, is_of_another_page, whole};
 use swarmr_io::websocket::{accept, wrap};
 use swarmr_state::Task;
 use swarmr_state::objects::container::ContainerId;

@@ -4,18 +4,14 @@
 //! Each socket is sent with a fixed-length record that describes it. A record of zeros ends the
 //! list.
 
-use std::io::{self, IoSlice, IoSliceMut, Write};
-use std::mem::MaybeUninit;
+use std::io::{self, Write};
 use std::net::IpAddr;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
-};
+use swarmr_os::subprocess::{receive_with_descriptors, send_with_descriptors};
 
 use socket2::SockRef;
 
@@ -36,16 +32,7 @@ pub(super) fn give(stream: &UnixStream, sockets: &[(HeldSocket, OwnedFd)]) -> io
     stream.set_nonblocking(false)?;
     stream.set_write_timeout(Some(DEADLINE))?;
     for (socket, descriptor) in sockets {
-        let descriptors = [descriptor.as_fd()];
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let mut control = SendAncillaryBuffer::new(&mut space);
-        control.push(SendAncillaryMessage::ScmRights(&descriptors));
-        let sent = sendmsg(
-            stream,
-            &[IoSlice::new(&record(*socket))],
-            &mut control,
-            SendFlags::NOSIGNAL,
-        )?;
+        let sent = send_with_descriptors(stream, &record(*socket), &[descriptor.as_fd()])?;
         if sent != RECORD {
             return Err(io::ErrorKind::WriteZero.into());
         }
@@ -75,26 +62,14 @@ pub(super) fn take(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedFd)>> {
 fn take_one(stream: &UnixStream) -> io::Result<(Option<HeldSocket>, Option<OwnedFd>)> {
     let mut bytes = [0; RECORD];
     let mut filled = 0;
-    let mut descriptor = None;
+    let mut descriptors = Vec::new();
     while filled < RECORD {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let mut control = RecvAncillaryBuffer::new(&mut space);
-        let received = recvmsg(
-            stream,
-            &mut [IoSliceMut::new(&mut bytes[filled..])],
-            &mut control,
-            RecvFlags::CMSG_CLOEXEC,
-        )?;
-        for message in control.drain() {
-            if let RecvAncillaryMessage::ScmRights(descriptors) = message {
-                descriptor = descriptors.last().or(descriptor);
-            }
-        }
-        match received.bytes {
+        match receive_with_descriptors(stream, &mut bytes[filled..], &mut descriptors)? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             some => filled += some,
         }
     }
+    let descriptor = descriptors.pop();
     let address = descriptor.as_ref().and_then(address_of);
     Ok((socket_of(bytes, address), descriptor))
 }

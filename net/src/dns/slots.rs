@@ -1,8 +1,9 @@
 //! Concurrency limits, in total and per client, so that one container cannot starve the others.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// A pool of permits, each for one query or connection in progress. Clones share the pool.
 #[derive(Debug, Clone)]
@@ -38,7 +39,7 @@ impl Slots {
 
     /// Takes a slot for `caller`, if one is available.
     pub(super) fn take(&self, caller: Ipv4Addr) -> Option<Slot> {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.taken.lock();
         let of_caller = taken.by_caller.get(&caller).copied().unwrap_or(0);
         if taken.all >= self.most || of_caller >= self.max_per_client {
             return None;
@@ -55,7 +56,7 @@ impl Slots {
 impl Drop for Slot {
     fn drop(&mut self) {
         let taken = self.slots.taken.lock();
-        let mut taken = taken.unwrap_or_else(PoisonError::into_inner);
+        let mut taken = taken;
         taken.all -= 1;
         if let Some(of_caller) = taken.by_caller.get_mut(&self.caller) {
             *of_caller -= 1;
@@ -84,6 +85,6 @@ mod tests {
         drop(first);
         assert!(slots.take(greedy).is_some());
         drop((second, third));
-        assert!(slots.taken.lock().unwrap().by_caller.is_empty());
+        assert!(slots.taken.lock().by_caller.is_empty());
     }
 }

@@ -12,7 +12,6 @@ mod base36;
 mod ca;
 mod client;
 mod crypto;
-mod files;
 mod key;
 mod name;
 mod node;

@@ -4,9 +4,10 @@
 //! `HandshakeLimiter` counts the handshakes in progress and decides whether another may start.
 //! `SharedLimiter` puts it behind a lock and hands out permits that are released on drop.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use super::limits::Limits;
 
@@ -160,7 +161,7 @@ impl SharedLimiter {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, HandshakeLimiter> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns a permit for a handshake, or the action to take instead.

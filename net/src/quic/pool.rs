@@ -6,10 +6,11 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -103,7 +104,7 @@ impl Pool {
     /// out.
     pub fn set_address(&self, node_id: &str, address: impl Into<Address>) {
         let address = address.into();
-        let mut nodes = self.shared.lock();
+        let mut nodes = self.shared.nodes.lock();
         if nodes
             .get(node_id)
             .is_some_and(|node| node.address == address)
@@ -118,7 +119,7 @@ impl Pool {
 
     /// Forgets the node and drops its connections.
     pub fn remove(&self, node_id: &str) {
-        let removed = self.shared.lock().remove(node_id);
+        let removed = self.shared.nodes.lock().remove(node_id);
         drop(removed);
     }
 
@@ -183,7 +184,7 @@ impl Pool {
 impl PoolShared {
     /// Returns the caller's next step, starting a dial if one is due.
     fn step(self: &Arc<Self>, node_id: &str, alpn: &'static str) -> Result<Step, DialError> {
-        let mut nodes = self.lock();
+        let mut nodes = self.nodes.lock();
         let node = nodes.get_mut(node_id).ok_or_else(|| DialError::NoAddress {
             node_id: node_id.to_owned(),
         })?;
@@ -212,7 +213,7 @@ impl PoolShared {
 
     /// Stores the outcome of a dial, unless the node's address has changed meanwhile.
     fn settle(&self, target: &Target, pause: Duration, outcome: &Result<Connection, DialError>) {
-        let mut nodes = self.lock();
+        let mut nodes = self.nodes.lock();
         let Some(node) = nodes
             .get_mut(&target.node_id)
             .filter(|node| node.address == target.address)
@@ -232,6 +233,7 @@ impl PoolShared {
 
     fn not_in_time(&self, node_id: &str, deadline: Duration) -> DialError {
         let address = self
+            .nodes
             .lock()
             .get(node_id)
             .map_or_else(String::new, |node| node.address.to_string());
@@ -239,10 +241,6 @@ impl PoolShared {
             address,
             reason: format!("no connection within {deadline:?}"),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Node>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

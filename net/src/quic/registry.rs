@@ -2,8 +2,9 @@
 //!
 //! The registry holds weak references, so it does not keep an unused connection open.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use super::connection::{Connection, Inner};
 
@@ -33,7 +34,7 @@ pub(crate) struct Registration {
 impl Registry {
     /// Reserves an ID for a connection that is about to be created and inserted.
     pub(crate) fn reserve(self: &Arc<Self>, node: Option<&str>) -> Registration {
-        let mut state = self.lock();
+        let mut state = self.live.lock();
         state.next += 1;
         Registration {
             registry: Arc::clone(self),
@@ -43,7 +44,8 @@ impl Registry {
     }
 
     pub(crate) fn insert(&self, registration: &Registration, connection: Weak<Inner>) {
-        self.lock()
+        self.live
+            .lock()
             .by_node
             .entry(registration.node.clone())
             .or_default()
@@ -52,16 +54,17 @@ impl Registry {
 
     pub(crate) fn count(&self, node: &str) -> usize {
         let key = Some(node.to_owned());
-        self.lock().by_node.get(&key).map_or(0, HashMap::len)
+        self.live.lock().by_node.get(&key).map_or(0, HashMap::len)
     }
 
     pub(crate) fn total(&self) -> usize {
-        self.lock().by_node.values().map(HashMap::len).sum()
+        self.live.lock().by_node.values().map(HashMap::len).sum()
     }
 
     pub(crate) fn of_node(&self, node: &str) -> Vec<Connection> {
         let key = Some(node.to_owned());
         let weak: Vec<Weak<Inner>> = self
+            .live
             .lock()
             .by_node
             .get(&key)
@@ -72,6 +75,7 @@ impl Registry {
 
     pub(crate) fn all(&self) -> Vec<Connection> {
         let weak: Vec<Weak<Inner>> = self
+            .live
             .lock()
             .by_node
             .values()
@@ -79,15 +83,11 @@ impl Registry {
             .collect();
         upgrade(weak)
     }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.live.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        let mut state = self.registry.lock();
+        let mut state = self.registry.live.lock();
         if let Some(connections) = state.by_node.get_mut(&self.node) {
             connections.remove(&self.number);
             if connections.is_empty() {

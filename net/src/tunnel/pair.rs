@@ -2,10 +2,10 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use boringtun::noise::errors::WireGuardError;
 use boringtun::noise::{Tunn, TunnResult};
+use parking_lot::Mutex;
 
 use super::{PrivateKey, PublicKey};
 
@@ -47,7 +47,7 @@ impl Pair {
 
     /// Returns whether packets can be sent without a handshake first.
     pub(super) fn is_ready(&self) -> bool {
-        self.lock().time_since_last_handshake().is_some()
+        self.session.lock().time_since_last_handshake().is_some()
     }
 
     /// Encrypts `packet` into `buffer`, which must fit both the packet plus [`OVERHEAD`] and
@@ -55,7 +55,7 @@ impl Pair {
     /// queued, and the output is a handshake initiation, or nothing while a handshake is in
     /// progress.
     pub(super) fn seal(&self, packet: &[u8], buffer: &mut [u8]) -> usize {
-        match self.lock().encapsulate(packet, buffer) {
+        match self.session.lock().encapsulate(packet, buffer) {
             TunnResult::WriteToNetwork(message) => message.len(),
             _ => 0,
         }
@@ -70,7 +70,7 @@ impl Pair {
         buffer: &mut [u8],
         mut answer: impl FnMut(&[u8]),
     ) -> Received {
-        let mut session = self.lock();
+        let mut session = self.session.lock();
         match session.decapsulate(Some(from.ip()), message, buffer) {
             TunnResult::WriteToTunnelV4(packet, _) => return Received::Packet(packet.len()),
             TunnResult::WriteToNetwork(message) => answer(message),
@@ -89,7 +89,11 @@ impl Pair {
     /// Starts a handshake, even if one is in progress. Returns the number of bytes in `buffer` to
     /// send.
     pub(super) fn greet(&self, buffer: &mut [u8]) -> usize {
-        match self.lock().format_handshake_initiation(buffer, true) {
+        match self
+            .session
+            .lock()
+            .format_handshake_initiation(buffer, true)
+        {
             TunnResult::WriteToNetwork(message) => message.len(),
             _ => 0,
         }
@@ -98,7 +102,7 @@ impl Pair {
     /// Runs the timers, which may produce a handshake or a keepalive, and returns the number of
     /// bytes to send. Call it several times a second.
     pub(super) fn tick(&self, buffer: &mut [u8]) -> usize {
-        let mut session = self.lock();
+        let mut session = self.session.lock();
         match session.update_timers(buffer) {
             TunnResult::WriteToNetwork(message) => message.len(),
             TunnResult::Err(WireGuardError::ConnectionExpired) => {
@@ -108,10 +112,6 @@ impl Pair {
             }
             _ => 0,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Tunn> {
-        self.session.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

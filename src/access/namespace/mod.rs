@@ -6,7 +6,6 @@
 mod conceal;
 mod delegation;
 mod references;
-mod requests;
 
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
@@ -16,7 +15,6 @@ use swarmr_state::{Op, State};
 pub use self::conceal::{conceal, conceal_rejection};
 pub use self::delegation::delegate;
 pub(crate) use self::references::{References, is_anonymous_volume};
-pub use self::requests::is_namespace_aware;
 use crate::{Denied, Policy};
 
 /// Authorizes the dry run of a change to a service. It needs no more than the viewer role, but its

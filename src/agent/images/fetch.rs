@@ -153,7 +153,8 @@ impl Images {
                         Err(error) => error.to_string(),
                     }
                 }
-                Ok(ImageResponse::Refused(why)) | Err(why) => why,
+                Ok(ImageResponse::Refused(why)) => why,
+                Err(error) => format!("{error:#}"),
                 Ok(_) => "its image metadata does not match the image ID".to_owned(),
             };
             refusals.push(format!("node {}: {why}", holder.hostname));

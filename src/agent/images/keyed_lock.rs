@@ -4,8 +4,9 @@
 //! cancelled, the next one takes over.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 /// A lock for each key. The value that a lock protects is dropped once no caller holds the lock or
@@ -27,7 +28,7 @@ impl<K: Ord, V: Default> KeyedLock<K, V> {
     }
 
     fn place(&self, key: K) -> Arc<AsyncMutex<V>> {
-        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut places = self.0.lock();
         if let Some(place) = places.get(&key).and_then(Weak::upgrade) {
             return place;
         }

@@ -7,10 +7,11 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
+use parking_lot::Mutex;
 use swarmr_protocol::image::{ImageLayer, LayerOffer};
 use swarmr_spec::{Digest, NodeId};
 use tokio::sync::watch;
@@ -76,13 +77,13 @@ impl LayerCache {
     }
 
     fn put(&self, layer: Arc<Layer>) {
-        lock(&self.layers).insert(layer.is.digest, layer);
+        self.layers.lock().insert(layer.is.digest, layer);
         self.tidy(Instant::now());
     }
 
     pub(super) fn get(&self, digest: Digest) -> Option<Arc<Layer>> {
-        let layer = lock(&self.layers).get(&digest).cloned()?;
-        *lock(&layer.used_at) = Instant::now();
+        let layer = self.layers.lock().get(&digest).cloned()?;
+        *layer.used_at.lock() = Instant::now();
         Some(layer)
     }
 
@@ -92,7 +93,7 @@ impl LayerCache {
 
     /// Removes a layer that is corrupt or will never be complete.
     pub(super) fn discard(&self, layer: &Arc<Layer>) {
-        let mut layers = lock(&self.layers);
+        let mut layers = self.layers.lock();
         if layers
             .get(&layer.is.digest)
             .is_some_and(|it| Arc::ptr_eq(it, layer))
@@ -103,8 +104,8 @@ impl LayerCache {
 
     /// Evicts idle layers, then the least recently used ones while the cache is too large.
     pub(super) fn tidy(&self, now: Instant) {
-        let mut layers = lock(&self.layers);
-        let idle = |layer: &Arc<Layer>| now.saturating_duration_since(*lock(&layer.used_at));
+        let mut layers = self.layers.lock();
+        let idle = |layer: &Arc<Layer>| now.saturating_duration_since(*layer.used_at.lock());
         layers.retain(|_, layer| idle(layer) < IDLE_MAX);
         let mut by_age: Vec<_> = layers.values().cloned().collect();
         by_age.sort_by_key(|layer| idle(layer));
@@ -145,7 +146,7 @@ impl Layer {
     }
 
     pub(super) fn offer(&self, to: NodeId) -> LayerOffer {
-        let lease = lock(&self.lease);
+        let lease = self.lease.lock();
         LayerOffer {
             bytes: self.there(),
             is_whole: self.is_whole(),
@@ -158,12 +159,14 @@ impl Layer {
     /// that ends at `end`. Other nodes are refused until `to` has the whole layer or the lease
     /// expires.
     pub(super) fn lease(&self, to: NodeId, end: u64) -> bool {
-        lock(&self.lease).take(to, Instant::now(), end >= self.is.bytes)
+        self.lease
+            .lock()
+            .take(to, Instant::now(), end >= self.is.bytes)
     }
 
     /// Makes the first `there` bytes available to other nodes.
     pub(super) fn show(&self, there: u64) {
-        *lock(&self.used_at) = Instant::now();
+        *self.used_at.lock() = Instant::now();
         self.there.send_replace(there);
     }
 }
@@ -184,11 +187,6 @@ fn has_room(folder: &Path, bytes: u64) -> io::Result<()> {
         bytes / 1_000_000,
         spare / 1_000_000,
     )))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Every critical section leaves the tables consistent, so poisoning can be ignored.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -36,9 +36,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarmr_net::quic::Pool;
 use swarmr_protocol::image::{HeldImage, ImageContents, ImagePlatform};
 use swarmr_runtime::RuntimeError;
@@ -145,7 +146,7 @@ impl Images {
     }
 
     fn known(&self) -> MutexGuard<'_, ContentsCache> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     fn remember(&self, image: Digest, platform: ImagePlatform, contents: Arc<ImageContents>) {

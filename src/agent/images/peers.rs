@@ -1,12 +1,12 @@
 //! The client side of image requests to other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use swarmr_net::in_words;
+use parking_lot::Mutex;
 use swarmr_net::quic::Pool;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::image::{ImageRequest, ImageResponse, NeededImages};
@@ -51,7 +51,7 @@ impl Peers {
         let Some(assignment) = self.assignment.borrow().clone() else {
             return Vec::new();
         };
-        let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut silent = self.silent.lock();
         silent.retain(|_, since| since.elapsed() < SKIP_DURATION);
         let members = assignment.members.0.iter().map(|member| member.node);
         let others = members.filter(|node| *node != assignment.node && !silent.contains_key(node));
@@ -74,7 +74,7 @@ impl Peers {
     /// Returns the number of nodes that recently did not respond, and whose images are therefore
     /// unknown.
     pub(super) fn silent(&self) -> usize {
-        let silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
+        let silent = self.silent.lock();
         let lately = silent.values().filter(|at| at.elapsed() < SKIP_DURATION);
         lately.count()
     }
@@ -120,8 +120,8 @@ impl Peers {
         node: NodeId,
         ask: &ImageRequest,
         deadline: Duration,
-    ) -> Result<ImageResponse, String> {
-        let request = codec::encode(ask).map_err(|error| error.to_string())?;
+    ) -> anyhow::Result<ImageResponse> {
+        let request = codec::encode(ask)?;
         let called = self
             .pool
             .call(
@@ -133,11 +133,11 @@ impl Peers {
             )
             .await;
         match called {
-            Ok(answer) => codec::decode(&answer).map_err(|error| error.to_string()),
+            Ok(answer) => codec::decode(&answer).map_err(Into::into),
             Err(error) => {
-                let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut silent = self.silent.lock();
                 silent.insert(node, Instant::now());
-                Err(in_words(&error))
+                Err(error.into())
             }
         }
     }

@@ -6,18 +6,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_protocol::image::Provenance;
 use swarmr_runtime::images::{ImageEngine, ImageView};
 use swarmr_spec::{Digest, Timestamp, image};
 use swarmr_state::encoding::codec;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::spawn_blocking;
-
-use crate::store::write_whole;
 
 const FILE: &str = "image-records";
 /// The records of removed images are dropped once there are more than this many records.
@@ -82,7 +81,7 @@ impl Records {
 
     /// Returns an image's provenance, combining its record with what the engine reports.
     pub(super) fn provenance(&self, view: &ImageView) -> Provenance {
-        let content = self.lock();
+        let content = self.content.lock();
         let is_old = |until| view.tagged_at.is_some_and(|tagged| tagged < until);
         let recorded = content.images.get(&view.id).cloned();
         let mut provenance = recorded.unwrap_or_else(|| Provenance {
@@ -99,13 +98,13 @@ impl Records {
     }
 
     pub(super) fn contains(&self, id: Digest) -> bool {
-        self.lock().images.contains_key(&id)
+        self.content.lock().images.contains_key(&id)
     }
 
     /// Returns the IDs of the images that have `alias` as another digest. The engine may no longer
     /// have them.
     pub(super) fn known_as(&self, alias: Digest) -> Vec<Digest> {
-        let content = self.lock();
+        let content = self.content.lock();
         let images = content.images.iter();
         let images = images.filter(|(_, provenance)| provenance.aliases.contains(&alias));
         images.map(|(id, _)| *id).collect()
@@ -117,14 +116,18 @@ impl Records {
         let mut provenance = self.provenance(view);
         change(&mut provenance);
         normalize(&mut provenance);
-        let previous = self.lock().images.insert(view.id, provenance.clone());
+        let previous = self
+            .content
+            .lock()
+            .images
+            .insert(view.id, provenance.clone());
         if previous != Some(provenance) {
             self.save().await;
         }
     }
 
     pub(super) fn brought(&self) -> BTreeMap<Digest, BroughtImage> {
-        self.lock().brought.clone()
+        self.content.lock().brought.clone()
     }
 
     /// Records that a task uses an image, if the cluster has brought it here. `is_new` means that it
@@ -138,7 +141,7 @@ impl Records {
     ) {
         let _writing = self.writing.lock().await;
         let is_changed = {
-            let brought = &mut self.lock().brought;
+            let brought = &mut self.content.lock().brought;
             if !is_new && !brought.contains_key(&view.id) {
                 return;
             }
@@ -161,8 +164,8 @@ impl Records {
     /// Drops the records of an image that is no longer in the engine.
     pub(super) async fn forget(&self, id: Digest) {
         let _writing = self.writing.lock().await;
-        self.lock().brought.remove(&id);
-        self.lock().images.remove(&id);
+        self.content.lock().brought.remove(&id);
+        self.content.lock().images.remove(&id);
         self.save().await;
     }
 
@@ -171,8 +174,8 @@ impl Records {
     pub(super) async fn prune(&self, engine: &dyn ImageEngine) {
         // Read the keys before listing the engine's images, so that a record added in between is
         // kept.
-        let mut removed: BTreeSet<Digest> = self.lock().images.keys().copied().collect();
-        removed.extend(self.lock().brought.keys());
+        let mut removed: BTreeSet<Digest> = self.content.lock().images.keys().copied().collect();
+        removed.extend(self.content.lock().brought.keys());
         if removed.len() <= PRUNE_ABOVE {
             return;
         }
@@ -184,21 +187,23 @@ impl Records {
         }
         if !removed.is_empty() {
             let _writing = self.writing.lock().await;
-            self.lock().images.retain(|id, _| !removed.contains(id));
-            self.lock().brought.retain(|id, _| !removed.contains(id));
+            self.content
+                .lock()
+                .images
+                .retain(|id, _| !removed.contains(id));
+            self.content
+                .lock()
+                .brought
+                .retain(|id, _| !removed.contains(id));
             self.save().await;
         }
     }
 
     async fn save(&self) {
         let path = self.path.clone();
-        let content = self.lock().clone();
+        let content = self.content.lock().clone();
         // `write` logs its own failures.
         let _ = spawn_blocking(move || write(&path, &content)).await;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, RecordFile> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -216,7 +221,7 @@ fn latest<T: Ord + Clone>(list: &mut Vec<T>) {
 
 fn write(path: &Path, content: &RecordFile) {
     let bytes = codec::encode(content).map_err(io::Error::other);
-    if let Err(error) = bytes.and_then(|bytes| write_whole(path, &bytes)) {
+    if let Err(error) = bytes.and_then(|bytes| write_atomically(path, PRIVATE, &bytes)) {
         tracing::error!(path = %path.display(), %error, "cannot write the image records");
     }
 }

@@ -12,11 +12,12 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
 use futures::TryStreamExt as _;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use swarmr_io::clock::Clock;
 use swarmr_protocol::logs::{LogFilter, LogOwner, LogPart, RetainedLog};
@@ -170,7 +171,7 @@ impl RetainedLogs {
 impl LogStore {
     fn index(&self) -> MutexGuard<'_, Index> {
         let index = self.index.get_or_init(|| Mutex::new(self.load()));
-        index.lock().unwrap_or_else(PoisonError::into_inner)
+        index.lock()
     }
 
     /// Reads the headers of all parts. Files are not synced, so a power failure can leave incomplete

@@ -279,6 +279,7 @@ async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> E
                         }
                     }
                     Err(error) => {
+                        let error = format!("{error:#}");
                         tracing::warn!(error, "cannot read an assignment; reconnecting");
                         config.agent.record_attempt(RECEIVING, Some(&error));
                         return End::Lost;

@@ -1,6 +1,6 @@
 //! Rebuilds complete assignments from the chunked differences that the leader sends.
 
-use swarmr_net::in_words;
+use anyhow::bail;
 use swarmr_protocol::ASSIGNMENT_BYTES_MAX;
 use swarmr_state::assignment::{Assignment, AssignmentDelta, AssignmentParts};
 use swarmr_state::encoding::codec;
@@ -20,9 +20,9 @@ impl Reassembly {
         &mut self,
         chunk: &[u8],
         is_last: bool,
-    ) -> Result<Option<Assignment>, String> {
+    ) -> anyhow::Result<Option<Assignment>> {
         if self.buffer.len() + chunk.len() > ASSIGNMENT_BYTES_MAX {
-            return Err(format!("it exceeds {} MiB", ASSIGNMENT_BYTES_MAX >> 20));
+            bail!("it exceeds {} MiB", ASSIGNMENT_BYTES_MAX >> 20);
         }
         self.buffer.extend_from_slice(chunk);
         if !is_last {
@@ -31,15 +31,15 @@ impl Reassembly {
         // A large assignment would hold up the threads that also serve gossip and Raft.
         let mut received = std::mem::take(self);
         let applied = tokio::task::spawn_blocking(move || (received.apply(), received)).await;
-        let (assignment, received) = applied.map_err(|error| error.to_string())?;
+        let (assignment, received) = applied?;
         self.previous = received.previous;
         assignment.map(Some)
     }
 
-    fn apply(&mut self) -> Result<Assignment, String> {
-        let delta: AssignmentDelta = codec::decode(&self.buffer).map_err(|it| in_words(&it))?;
+    fn apply(&mut self) -> anyhow::Result<Assignment> {
+        let delta: AssignmentDelta = codec::decode(&self.buffer)?;
         let parts = delta.apply(self.previous.as_ref());
-        let parts = self.previous.insert(parts.map_err(|it| it.to_string())?);
+        let parts = self.previous.insert(parts?);
         Ok(parts.clone().into_assignment())
     }
 }

@@ -9,14 +9,15 @@ pub(crate) mod tunnel_keys;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs::{self};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use serde::{Deserialize, Serialize};
+use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_spec::TaskId;
 use swarmr_state::assignment::Assignment;
 use swarmr_state::encoding::codec;
@@ -114,7 +115,7 @@ impl Store {
         self.read(TUNNEL)
     }
 
-    pub(crate) fn write_keys(&self, keys: &TunnelKeys) -> Result<(), String> {
+    pub(crate) fn write_keys(&self, keys: &TunnelKeys) -> anyhow::Result<()> {
         self.write(TUNNEL, keys)
     }
 
@@ -124,7 +125,7 @@ impl Store {
             Ok(found) if found == VERSION => Ok(()),
             Ok(found) => Err(StoreError::Version { path, found }),
             Err(source) if source.kind() == io::ErrorKind::NotFound => {
-                write_whole(&path, VERSION.as_bytes())
+                write_atomically(&path, PRIVATE, VERSION.as_bytes())
                     .map_err(|source| error("write", &path, source))
             }
             Err(source) => Err(error("read", &path, source)),
@@ -155,7 +156,7 @@ impl Store {
     /// Writes the assignment, and returns whether that is final. It is not if the routes' secrets
     /// had to be left out, because encryption is enabled only once the node has learned the
     /// cluster's format level.
-    fn write_assignment(&self, assignment: &Assignment) -> Result<bool, String> {
+    fn write_assignment(&self, assignment: &Assignment) -> anyhow::Result<bool> {
         let mut kept = without_payloads(assignment);
         let routing = &mut kept.routing;
         let has_secrets = !routing.certificates.is_empty() || !routing.passwords.is_empty();
@@ -175,7 +176,7 @@ impl Store {
     }
 
     /// Writes a file. A failure is also logged.
-    fn write<T: Serialize>(&self, name: &str, value: &T) -> Result<(), String> {
+    fn write<T: Serialize>(&self, name: &str, value: &T) -> anyhow::Result<()> {
         let path = self.dir.join(name);
         let written = codec::encode(value)
             .map_err(io::Error::other)
@@ -183,11 +184,11 @@ impl Store {
                 Some(vault) => vault.seal(name, &bytes),
                 None => Ok(bytes),
             })
-            .and_then(|bytes| write_whole(&path, &bytes));
+            .and_then(|bytes| write_atomically(&path, PRIVATE, &bytes));
         if let Err(error) = &written {
             tracing::error!(path = %path.display(), %error, "cannot write an agent state file");
         }
-        written.map_err(|error| format!("{}: {error}", path.display()))
+        written.map_err(|error| anyhow!("{}: {error}", path.display()))
     }
 }
 
@@ -212,25 +213,6 @@ fn error(what: &'static str, path: &Path, source: io::Error) -> StoreError {
         what,
         path: path.to_owned(),
         source,
-    }
-}
-
-/// Replaces a file atomically and durably. After a crash, either the old or the new content is
-/// complete.
-pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    let mut file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    match path.parent() {
-        Some(dir) => File::open(dir)?.sync_all(),
-        None => Ok(()),
     }
 }
 
@@ -277,9 +259,9 @@ pub(crate) async fn keep(
             saved.and_then(|is_final| recorded.map(|()| is_final))
         })
         .await;
-        let done = done.unwrap_or_else(|error| Err(error.to_string()));
-        is_incomplete = done != Ok(true);
-        let error = done.err();
+        let done = done.unwrap_or_else(|error| Err(error.into()));
+        is_incomplete = !matches!(done, Ok(true));
+        let error = done.err().map(|error| format!("{error:#}"));
         machine.send_if_modified(|it| it.condition.record_attempt(SAVING, error.as_deref()));
         if !is_incomplete {
             written = newest;

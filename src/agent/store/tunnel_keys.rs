@@ -138,7 +138,8 @@ impl KeyRotator {
         // Persist the key before advertising it, so that a restart cannot lose a key that peers
         // use.
         let written = tokio::task::spawn_blocking(move || store.write_keys(&kept)).await;
-        let error = written.unwrap_or_else(|error| Err(error.to_string())).err();
+        let written = written.unwrap_or_else(|error| Err(error.into()));
+        let error = written.err().map(|error| format!("{error:#}"));
         self.machine
             .send_if_modified(|it| it.condition.record_attempt(ROTATING, error.as_deref()));
         if error.is_some() {

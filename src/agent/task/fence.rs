@@ -6,9 +6,10 @@
 //! the daemon, kills any that remain.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarmr_net::fence::{DesiredFence, Moment};
 use swarmr_spec::TaskId;
 use swarmr_state::assignment::Assignment;
@@ -179,7 +180,7 @@ impl Fence {
 
     fn guarded(&self) -> MutexGuard<'_, BTreeMap<TaskId, BTreeSet<String>>> {
         // Every critical section leaves the table consistent, so poisoning can be ignored.
-        self.guarded.lock().unwrap_or_else(PoisonError::into_inner)
+        self.guarded.lock()
     }
 }
 

@@ -8,8 +8,9 @@
 //! tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarmr_spec::{NodeId, TaskId, Timestamp};
 use swarmr_state::command::TaskReport;
 use swarmr_state::objects::task::{ContainerStatus, TaskDetail, TaskState};
@@ -248,7 +249,7 @@ impl TaskStatusTable {
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
         // Every critical section leaves the tables consistent, so poisoning can be ignored.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 

@@ -13,9 +13,10 @@ mod traffic;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarmr_io::clock::Clock;
 use swarmr_protocol::load::{
     DiskLoad, HistoryQuery, LoadHistory, NodeLoad, RouteLoad, Subject, TaskLoad, Usage, WINDOW_S,
@@ -351,7 +352,7 @@ impl Meter {
 
     fn readings(&self) -> MutexGuard<'_, Readings> {
         // Every update leaves the readings consistent, so poisoning can be ignored.
-        self.readings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.readings.lock()
     }
 }
 

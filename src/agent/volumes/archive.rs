@@ -96,7 +96,7 @@ impl Volumes {
 
     fn claim_for_archive(&self, name: &str, purpose: Purpose) -> Result<Claim, ArchiveError> {
         let claim = self.claims.claim(name, purpose);
-        claim.map_err(ArchiveError::Conflict)
+        Ok(claim?)
     }
 
     async fn back_up(
@@ -113,7 +113,7 @@ impl Volumes {
         let volume = self.runtime.inspect_volume(name).await?;
         let missing = || ArchiveError::NotFound(format!("no such volume: {name}"));
         let volume = volume.ok_or_else(missing)?;
-        let root = data_directory(&volume).map_err(ArchiveError::Conflict)?;
+        let root = data_directory(&volume)?;
         let record = self.update_record(&volume).await.ok().flatten();
         if record.is_some_and(|it| it.state == CopyRecord::Partial) {
             return Err(ArchiveError::Conflict(format!(
@@ -123,7 +123,7 @@ impl Volumes {
         let running = self
             .running_users(name)
             .await
-            .map_err(ArchiveError::Failed)?;
+            .map_err(|error| ArchiveError::Failed(error.to_string()))?;
         if quiesce == Quiesce::Stop {
             check_stoppable(name, &running)?;
         }
@@ -132,9 +132,12 @@ impl Volumes {
             let allowed = (quiesce == Quiesce::Stop).then_some(&[][..]);
             return self.send_archive(name, root, allowed, manager).await;
         }
-        let mut pause = self.pauser.begin().map_err(ArchiveError::Conflict)?;
+        let mut pause = self.pauser.begin()?;
         let paused = async {
-            pause.pause(&running).await.map_err(ArchiveError::Failed)?;
+            pause
+                .pause(&running)
+                .await
+                .map_err(|error| ArchiveError::Failed(format!("{error:#}")))?;
             manager.synchronize(&running).await?;
             self.send_archive(name, root, Some(&running), manager).await
         };
@@ -186,7 +189,7 @@ impl Volumes {
         let running = self
             .running_users(name)
             .await
-            .map_err(ArchiveError::Failed)?;
+            .map_err(|error| ArchiveError::Failed(error.to_string()))?;
         match running.iter().find(|user| !allowed.contains(user)) {
             Some(user) => Err(ArchiveError::Conflict(format!(
                 "container {} started using volume {name} during the backup",
@@ -206,7 +209,7 @@ impl Volumes {
         let running = self
             .running_users(name)
             .await
-            .map_err(ArchiveError::Failed)?;
+            .map_err(|error| ArchiveError::Failed(error.to_string()))?;
         match running.first() {
             Some(user) if !stop => {
                 return Err(ArchiveError::Conflict(format!(
@@ -232,7 +235,7 @@ impl Volumes {
                 self.restore_beside(root, name, force, claim.clone(), manager)
                     .await
             }
-            Err(reason) => Err(ArchiveError::Conflict(reason)),
+            Err(reason) => Err(reason.into()),
         };
         if let Err(error) = self.runtime.remove_volume(&scratch).await {
             tracing::warn!(volume = scratch, %error, "cannot remove a temporary volume");
@@ -243,12 +246,11 @@ impl Volumes {
     /// Returns the volume's directory, or `None` if the volume does not exist. Fails if a restore
     /// may not replace the volume's content.
     async fn replaceable(&self, name: &str, force: bool) -> Result<Option<PathBuf>, ArchiveError> {
-        self.check_not_moving(name)
-            .map_err(ArchiveError::Conflict)?;
+        self.check_not_moving(name)?;
         let Some(volume) = self.runtime.inspect_volume(name).await? else {
             return Ok(None);
         };
-        let root = data_directory(&volume).map_err(ArchiveError::Conflict)?;
+        let root = data_directory(&volume)?;
         if !force && !swarmr_volume::is_empty(&root).map_err(archive_error)? {
             return Err(ArchiveError::Conflict(format!(
                 "volume {name} is not empty; use --force to replace its content"
@@ -287,9 +289,7 @@ impl Volumes {
         let committed = async {
             let hold = self.claim_for_archive(name, Purpose::HoldTasks)?;
             manager.synchronize(&[]).await?;
-            self.check_unused(name)
-                .await
-                .map_err(ArchiveError::Conflict)?;
+            self.check_unused(name).await?;
             self.commit(staged.clone(), name, force).await?;
             drop(hold);
             // Let the manager restart the services while the volume's previous files are still

@@ -1,9 +1,9 @@
 //! Claims on volumes, which keep operations that would damage each other's data apart.
 
+use super::Conflict;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
-
-use super::lock;
+use std::sync::Arc;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
@@ -26,19 +26,15 @@ pub(super) struct Claim {
 }
 
 impl Claims {
-    pub(super) fn claim(&self, name: &str, purpose: Purpose) -> Result<Claim, String> {
-        let mut entries = lock(&self.0);
+    pub(super) fn claim(&self, name: &str, purpose: Purpose) -> Result<Claim, Conflict> {
+        let mut entries = self.0.lock();
         for (_, existing) in entries.iter().filter(|(volume, _)| volume == name) {
             match (existing, purpose) {
                 (Purpose::Write, Purpose::Write | Purpose::Backup) => {
-                    return Err(format!(
-                        "a restore or an earlier transfer is still writing to volume {name}"
-                    ));
+                    return Err(Conflict::BeingWritten(name.to_owned()));
                 }
                 (Purpose::Backup, Purpose::Write) => {
-                    return Err(format!(
-                        "a backup is reading volume {name}; wait until it has finished"
-                    ));
+                    return Err(Conflict::BeingRead(name.to_owned()));
                 }
                 _ => {}
             }
@@ -52,7 +48,8 @@ impl Claims {
     }
 
     pub(super) fn holds_tasks(&self, name: &str) -> bool {
-        lock(&self.0)
+        self.0
+            .lock()
             .iter()
             .any(|(volume, purpose)| volume == name && *purpose == Purpose::HoldTasks)
     }
@@ -62,13 +59,13 @@ impl Claims {
         let user = |(volume, _): &(String, Purpose)| {
             (volume.clone(), "a backup, restore or move".to_owned())
         };
-        lock(&self.0).iter().map(user).collect()
+        self.0.lock().iter().map(user).collect()
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let mut entries = lock(&self.claims.0);
+        let mut entries = self.claims.0.lock();
         if let Some(position) = entries.iter().position(|entry| *entry == self.entry) {
             entries.swap_remove(position);
         }

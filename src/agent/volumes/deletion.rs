@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use super::catalog::sizes;
 use super::trash::{Entry, Manifest, Trash};
-use super::{Purpose, Volumes, data_directory, lock};
+use super::{Purpose, Volumes, data_directory};
 use crate::node::disk::Disk;
 
 /// Interval at which a trash that is not empty is checked for expired entries and a low disk.
@@ -48,15 +48,16 @@ impl Volumes {
     }
 
     pub(super) fn keeps_deleted_data(&self) -> bool {
-        lock(&self.assigned)
+        self.assigned
+            .lock()
             .retention
             .is_some_and(|it| it > Nanos(0))
     }
 
     async fn remove_volume(&self, name: &str, keep_data: bool) -> Result<(), RuntimeError> {
-        self.check_not_moving(name).map_err(RuntimeError::Refused)?;
+        self.check_not_moving(name)?;
         let claim = self.claims.claim(name, Purpose::Write);
-        let _claim = claim.map_err(RuntimeError::Refused)?;
+        let _claim = claim?;
         self.remove_ended_containers(name).await?;
         let volume = self.runtime.inspect_volume(name).await?;
         let manifest = match &volume {
@@ -124,7 +125,7 @@ impl Volumes {
         if !volume.is_plain() || matches!(volume.mountpoint.try_exists(), Ok(false)) {
             return Ok(None);
         }
-        let root = data_directory(volume).map_err(RuntimeError::Refused)?;
+        let root = data_directory(volume)?;
         // Data whose record cannot be read is kept.
         let record = self
             .update_record(volume)
@@ -206,16 +207,11 @@ impl Volumes {
     async fn undelete(&self, id: String, replace: bool) -> Result<(), RuntimeError> {
         let Entry { manifest, .. } = self.find_entry(id.clone()).await?;
         let name = manifest.volume.name.as_str();
-        self.check_not_moving(name).map_err(RuntimeError::Refused)?;
+        self.check_not_moving(name)?;
         // A task that waits for the volume must not start between its creation and the exchange.
         let claims = [Purpose::Write, Purpose::HoldTasks].map(|it| self.claims.claim(name, it));
-        let _claims: Vec<_> = claims
-            .into_iter()
-            .collect::<Result<_, _>>()
-            .map_err(RuntimeError::Refused)?;
-        self.check_unused(name)
-            .await
-            .map_err(RuntimeError::Refused)?;
+        let _claims: Vec<_> = claims.into_iter().collect::<Result<_, _>>()?;
+        self.check_unused(name).await?;
 
         let _unreported = self.listing.lock().await;
         let desired = EngineVolume {
@@ -229,7 +225,7 @@ impl Volumes {
             let root = volume.mountpoint.clone();
             on_disk(move || fs::create_dir(root)).await?;
         }
-        let root = data_directory(&volume).map_err(RuntimeError::Refused)?;
+        let root = data_directory(&volume)?;
         let present = self
             .describe_for_trash(&volume, DeletionReason::Replaced)
             .await?;
@@ -299,7 +295,7 @@ impl Volumes {
 
     async fn sweep(&self, is_clock_wrong: bool) -> Result<Sweep, RuntimeError> {
         self.delete_garbage().await?;
-        let retention = lock(&self.assigned).retention.filter(|_| !is_clock_wrong);
+        let retention = self.assigned.lock().retention.filter(|_| !is_clock_wrong);
         let now = self.clock.now();
         let sweep = self.with_trash(move |trash| {
             let Some(oldest) = trash.oldest().cloned() else {

@@ -12,6 +12,7 @@ mod archive;
 mod blocking;
 mod catalog;
 mod claims;
+mod conflict;
 mod deletion;
 mod pause;
 mod receive;
@@ -23,12 +24,14 @@ mod trash;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarmr_io::clock::Clock;
 use swarmr_net::quic::Pool;
 use swarmr_protocol::volume::VolumeUser;
+use swarmr_runtime::RuntimeError;
 use swarmr_runtime::{EngineVolume, Phase, Runtime};
 use swarmr_spec::NodeId;
 use swarmr_state::objects::volume::{AssignedTransfer, TransferReport};
@@ -36,6 +39,7 @@ use tokio::sync::{Notify, OnceCell, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::claims::{Claim, Claims, Purpose};
+use self::conflict::Conflict;
 use self::pause::Pauser;
 use self::records::AssignedVolumes;
 use self::trash::Trash;
@@ -144,7 +148,7 @@ impl Volumes {
             }
             is_changed
         });
-        let mut sources = lock(&self.sources);
+        let mut sources = self.sources.lock();
         sources.retain(|key, _| find(transfers, key).is_some());
     }
 
@@ -166,14 +170,11 @@ impl Volumes {
         let _ = tokio::time::timeout(UNPAUSE_WITHIN, self.pauser.recover()).await;
     }
 
-    fn check_not_moving(&self, name: &str) -> Result<(), String> {
+    fn check_not_moving(&self, name: &str) -> Result<(), Conflict> {
         if self.transfers.borrow().iter().any(|it| it.volume == name) {
-            Err(format!(
-                "volume {name} is being moved; wait, or run `swarmr volume move --cancel {name}`"
-            ))
-        } else {
-            Ok(())
+            return Err(Conflict::Moving(name.to_owned()));
         }
+        Ok(())
     }
 
     /// Returns the volumes that must not be removed from the engine, each with what uses it.
@@ -182,7 +183,7 @@ impl Volumes {
         for transfer in self.transfers.borrow().iter() {
             protected.insert(transfer.volume.clone(), "a move".to_owned());
         }
-        protected.extend(lock(&self.assigned).owners());
+        protected.extend(self.assigned.lock().owners());
         if self
             .directory
             .get()
@@ -195,8 +196,8 @@ impl Volumes {
 
     /// The running containers that mount a volume, and the other containers of their tasks. Those
     /// can reach it through a subpath, which the engine does not count as a mount of the volume.
-    async fn running_users(&self, name: &str) -> Result<Vec<VolumeUser>, String> {
-        let mut users = self.users(name).await.map_err(|error| error.to_string())?;
+    async fn running_users(&self, name: &str) -> Result<Vec<VolumeUser>, RuntimeError> {
+        let mut users = self.users(name).await?;
         users.retain(|user| user.running);
         let tasks: BTreeSet<_> = users.iter().filter_map(|user| user.task).collect();
         for task in tasks {
@@ -205,8 +206,7 @@ impl Volumes {
                 if users.iter().any(|user| user.id == *id) {
                     continue;
                 }
-                let found = self.runtime.inspect(id).await;
-                let found = found.map_err(|error| error.to_string())?;
+                let found = self.runtime.inspect(id).await?;
                 let running = found.filter(|it| matches!(it.phase, Phase::Running(_)));
                 users.extend(running.map(|view| VolumeUser {
                     id: view.id,
@@ -219,12 +219,12 @@ impl Volumes {
         Ok(users)
     }
 
-    async fn check_unused(&self, name: &str) -> Result<(), String> {
-        match self.running_users(name).await?.first() {
-            Some(user) => Err(format!(
-                "the running container {} mounts volume {name}; stop it",
-                user.name
-            )),
+    async fn check_unused(&self, name: &str) -> Result<(), Conflict> {
+        match self.running_users(name).await?.into_iter().next() {
+            Some(user) => Err(Conflict::Mounted {
+                volume: name.to_owned(),
+                container: user.name,
+            }),
             None => Ok(()),
         }
     }
@@ -265,31 +265,24 @@ fn find<'a>(all: &'a [AssignedTransfer], key: &TransferKey) -> Option<&'a Assign
 }
 
 /// Returns the directory that holds a volume's data, or the reason why this node cannot access it.
-fn data_directory(volume: &EngineVolume) -> Result<PathBuf, String> {
-    let name = &volume.name;
-    let path = &volume.mountpoint;
+fn data_directory(volume: &EngineVolume) -> Result<PathBuf, Conflict> {
+    let name = volume.name.clone();
+    let path = volume.mountpoint.clone();
     if !volume.is_plain() {
         return Err(match volume.driver.as_str() {
-            "local" => format!(
-                "volume {name} has mount options, so its data is not in the engine's directory; \
-                 copy the device or path that it mounts with other tools"
-            ),
-            driver => {
-                format!("volume {name} uses the driver {driver}; only local volumes are supported")
-            }
+            "local" => Conflict::MountOptions(name),
+            driver => Conflict::Driver {
+                volume: name,
+                driver: driver.to_owned(),
+            },
         });
     }
-    match std::fs::metadata(path) {
-        Ok(_) => Ok(path.clone()),
-        Err(error) => Err(format!(
-            "the daemon cannot reach {}, where the engine keeps volume {name}: {error}. Run swarmr as \
-             root, in the engine's mount namespace, and without systemd settings that hide that path",
-            path.display()
-        )),
+    match std::fs::metadata(&path) {
+        Ok(_) => Ok(path),
+        Err(error) => Err(Conflict::Unreachable {
+            volume: name,
+            path,
+            error,
+        }),
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No critical section can leave the data inconsistent.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,10 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use anyhow::Context as _;
+use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_protocol::volume::VolumeUser;
 use swarmr_runtime::Runtime;
 use tokio::sync::{Mutex, MutexGuard};
 
+use super::Conflict;
 use crate::backoff::Backoff;
 
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
@@ -36,11 +39,10 @@ impl Pauser {
         Self { runtime, file }
     }
 
-    pub(super) fn begin(&self) -> Result<Pause<'_>, String> {
-        let busy = "another backup has paused containers on this node; try again when it is done";
+    pub(super) fn begin(&self) -> Result<Pause<'_>, Conflict> {
         Ok(Pause {
             runtime: &*self.runtime,
-            file: self.file.try_lock().map_err(|_| busy)?,
+            file: self.file.try_lock().map_err(|_| Conflict::Paused)?,
             paused: Vec::new(),
         })
     }
@@ -58,14 +60,13 @@ impl Pauser {
 }
 
 impl Pause<'_> {
-    pub(super) async fn pause(&mut self, containers: &[VolumeUser]) -> Result<(), String> {
+    pub(super) async fn pause(&mut self, containers: &[VolumeUser]) -> anyhow::Result<()> {
         for container in containers {
-            let failed =
-                |error: String| format!("cannot pause container {}: {error}", container.name);
+            let context = || format!("cannot pause container {}", container.name);
             self.paused.push(container.id.clone());
-            self.save().map_err(|error| failed(error.to_string()))?;
+            self.save().with_context(context)?;
             let paused = self.runtime.set_paused(&container.id, true).await;
-            if !paused.map_err(|error| failed(error.to_string()))? {
+            if !paused.with_context(context)? {
                 // The container was already paused by a user, so do not unpause it afterwards.
                 self.paused.pop();
             }
@@ -76,9 +77,7 @@ impl Pause<'_> {
     /// Writes the list of paused containers. No fsync is needed, because no container is still
     /// paused after a power loss.
     fn save(&self) -> io::Result<()> {
-        let temporary = self.file.with_extension("new");
-        fs::write(&temporary, self.paused.join("\n"))?;
-        fs::rename(temporary, &*self.file)
+        write_atomically(&self.file, PRIVATE, self.paused.join("\n").as_bytes())
     }
 
     /// Unpauses the containers, retrying while the engine is unavailable.

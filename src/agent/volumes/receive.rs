@@ -253,8 +253,14 @@ impl PassRunner {
         // releases its claim before the index, so waiting for the index also waits for that claim.
         let mut target = target.clone().lock_owned().await;
         let busy = |reason| Failure::Transient(on_target(reason));
-        let claim = volumes.claims.claim(name, Purpose::Write).map_err(busy)?;
-        volumes.check_unused(name).await.map_err(busy)?;
+        let claim = volumes
+            .claims
+            .claim(name, Purpose::Write)
+            .map_err(|conflict| busy(conflict.to_string()))?;
+        volumes
+            .check_unused(name)
+            .await
+            .map_err(|conflict| busy(conflict.to_string()))?;
         let (stream, desired) = self.request().await?;
         let root = self.prepare(&desired).await?;
         let runner = self.clone();
@@ -279,7 +285,10 @@ impl PassRunner {
         });
         let summary = summary.await?;
         if self.pass == Pass::Final {
-            volumes.check_unused(name).await.map_err(busy)?;
+            volumes
+                .check_unused(name)
+                .await
+                .map_err(|conflict| busy(conflict.to_string()))?;
         }
         Ok(summary)
     }
@@ -354,7 +363,7 @@ impl PassRunner {
             None => runtime.create_volume(desired).await?,
         };
         let refused = |reason: String| Failure::Permanent(on_target(reason));
-        let root = data_directory(&volume).map_err(refused)?;
+        let root = data_directory(&volume).map_err(|conflict| refused(conflict.to_string()))?;
         let begun = self.volumes.begin_overwrite(&volume).await;
         begun.map_err(RuntimeError::from)?;
         Ok(root)

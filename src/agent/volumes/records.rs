@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_runtime::{EngineVolume, RuntimeError};
 use swarmr_spec::Nanos;
 use swarmr_spec::container::Mount;
 use swarmr_state::objects::volume::{AssignedVolume, CopyRecord, NodeVolume, StoredRecord};
 use tokio::task::spawn_blocking;
 
-use super::{Volumes, lock};
-use crate::store::write_whole;
+use super::Volumes;
 
 const FILE_NAME: &str = "swarmr.json";
 
@@ -87,7 +87,7 @@ impl Volumes {
                 .map(|it| (it.name.clone(), it.clone()))
                 .collect(),
         };
-        let mut assigned = lock(&self.assigned);
+        let mut assigned = self.assigned.lock();
         if *assigned != next {
             *assigned = next;
             self.report_changed.notify_one();
@@ -96,11 +96,11 @@ impl Volumes {
 
     /// Returns the names of this node's copies of bound volumes and of claims.
     pub fn assigned_names(&self) -> BTreeSet<String> {
-        lock(&self.assigned).by_name.keys().cloned().collect()
+        self.assigned.lock().by_name.keys().cloned().collect()
     }
 
     pub(super) fn assigned(&self, name: &str) -> Option<AssignedVolume> {
-        lock(&self.assigned).by_name.get(name).cloned()
+        self.assigned.lock().by_name.get(name).cloned()
     }
 
     /// Checks that a container with these mounts may be created now. The error is the reason to wait.
@@ -278,7 +278,7 @@ impl Volumes {
             since: self.clock.now(),
         };
         access(path, move |path| {
-            write_whole(path, &serde_json::to_vec(&record)?)
+            write_atomically(path, PRIVATE, &serde_json::to_vec(&record)?)
         })
         .await?;
         Ok(record)
@@ -287,7 +287,7 @@ impl Volumes {
     /// Returns `None` below format level 4, and for a volume whose data is not in a directory of the
     /// engine.
     fn record_path(&self, volume: &EngineVolume) -> Option<PathBuf> {
-        lock(&self.assigned).retention?;
+        self.assigned.lock().retention?;
         let has_directory = volume.is_plain() && volume.mountpoint.ends_with("_data");
         has_directory.then(|| volume.mountpoint.with_file_name(FILE_NAME))
     }

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarmr_io::framing;
 use swarmr_net::quic::{Connection, Duplex};
 use swarmr_protocol::volume::{TransferRefusal, TransferReply, TransferRequest};
@@ -17,7 +18,7 @@ use swarmr_volume::sync::{Round, Source};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{TransferKey, Volumes, blocking, data_directory, find, lock};
+use super::{TransferKey, Volumes, blocking, data_directory, find};
 
 /// Deadline for receiving a request, and then for the requested transfer to appear in this node's
 /// assignment, which may arrive later than the target's.
@@ -118,7 +119,8 @@ impl Volumes {
         let volume = volume.map_err(TransferRefusal::transient)?;
         let missing = || TransferRefusal::permanent(format!("volume {name} does not exist"));
         let volume = volume.ok_or_else(missing)?;
-        let root = data_directory(&volume).map_err(TransferRefusal::permanent)?;
+        let root = data_directory(&volume)
+            .map_err(|conflict| TransferRefusal::permanent(conflict.to_string()))?;
         if requested.pass == Pass::Final {
             let unused = self.check_unused(name).await;
             unused.map_err(TransferRefusal::transient)?;
@@ -137,16 +139,17 @@ impl Volumes {
     ) -> swarmr_volume::Result<u64> {
         let fresh = || Arc::new(tokio::sync::Mutex::new(Source::new(rand::random())));
         let key = requested.key.clone();
-        let source = lock(&self.sources).entry(key).or_insert_with(fresh).clone();
+        let source = self.sources.lock().entry(key).or_insert_with(fresh).clone();
         let mut source = source.lock_owned().await;
         let volumes = self.clone();
         let requested = requested.clone();
         blocking::run(move |waiter| {
             let mut is_still_unused = || {
                 let unused = async { Ok(volumes.check_unused(&requested.key.0).await) };
-                waiter
-                    .wait(unused)
-                    .map_err(|error: io::Error| error.to_string())?
+                let unused: io::Result<_> = waiter.wait(unused);
+                unused
+                    .map_err(|error| error.to_string())?
+                    .map_err(|conflict| conflict.to_string())
             };
             let round = match requested.pass {
                 Pass::Live => Round::Live,

@@ -245,6 +245,7 @@ async fn missing_and_unsupported_volumes_fail_the_move() {
     assert!(
         data_directory(&hidden)
             .unwrap_err()
+            .to_string()
             .contains("cannot reach")
     );
 }

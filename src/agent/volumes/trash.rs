@@ -11,9 +11,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags};
 use serde::{Deserialize, Serialize};
+use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_state::objects::volume::{DeletedVolume, DeletedVolumes};
-
-use crate::store::write_whole;
 
 pub(super) const DIRECTORY: &str = "swarmr-deleted-volumes";
 const MANIFEST: &str = "manifest.json";
@@ -44,7 +43,7 @@ impl Entry {
 
     fn write_manifest(&self) -> io::Result<()> {
         let bytes = serde_json::to_vec(&self.manifest)?;
-        write_whole(&self.directory.join(MANIFEST), &bytes)
+        write_atomically(&self.directory.join(MANIFEST), PRIVATE, &bytes)
     }
 }
 

@@ -9,11 +9,11 @@ use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
+use parking_lot::Mutex;
 use rustix::fs::{XattrFlags, fsetxattr};
 use swarmr_runtime::confinement::{Confinement, SELINUX_LABEL};
 use swarmr_spec::TaskId;
@@ -173,7 +173,7 @@ impl Memory {
         let Some(root) = &self.root else {
             return Ok(None);
         };
-        let mut usage = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut usage = self.changing.lock();
         reserve(usage.get_or_insert_with(|| measure(root)), entry)?;
         ensure(root, confinement)?;
         let folder = root.join(entry.task.to_string());
@@ -191,7 +191,7 @@ impl Memory {
         if !folder.exists() {
             return;
         }
-        let mut usage = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut usage = self.changing.lock();
         if let Some(usage) = &mut *usage {
             usage.remove(&task);
         }

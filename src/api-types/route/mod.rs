@@ -1,9 +1,14 @@
-//! Routing: a pure function from method and path to a route.
+//! Routing: a pure function from method and path to a route. `table` declares the endpoints.
 
+pub mod endpoint;
 #[doc(hidden)]
 pub mod examples;
+pub mod filters;
 pub mod object;
+pub mod openapi;
+mod operation;
 pub mod service_action;
+mod table;
 pub mod volume_action;
 
 use hyper::Method;
@@ -11,6 +16,11 @@ use hyper::Method;
 use self::object::{ObjectAction, ObjectKind};
 use self::service_action::Verb;
 use crate::uri::segments;
+
+/// The first segments of the paths that are never forwarded to the engine.
+const OWN_PREFIXES: [&str; 8] = [
+    "configs", "networks", "nodes", "secrets", "services", "swarm", "swarmr", "tasks",
+];
 
 /// The endpoint of a request. Names and IDs are as the client sent them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -240,214 +250,11 @@ pub fn methods_of(path: &str) -> Vec<Method> {
 pub fn route(method: &Method, path: &str) -> Route {
     let segments = segments(path);
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
-    match (method.as_str(), segments.as_slice()) {
-        ("GET" | "HEAD", ["_ping"]) => Route::Ping,
-        ("GET", ["version"]) => Route::Version,
-        ("GET", ["info"]) => Route::Info,
-        ("GET", ["events"]) => Route::Events,
-        ("GET", ["metrics"]) => Route::Metrics,
-        ("GET", ["containers", "json"]) => Route::ContainerList,
-        ("GET", ["distribution", first, rest @ .., "json"]) => {
-            Route::Distribution([&[*first], rest].concat().join("/"))
-        }
-        (method, ["swarm", rest @ ..]) => swarm(method, rest),
-        (method, ["nodes", rest @ ..]) => nodes(method, rest),
-        (method, ["services", rest @ ..]) => services(method, rest),
-        (method, ["tasks", rest @ ..]) => tasks(method, rest),
-        (method, ["networks", rest @ ..]) => networks(method, rest),
-        (method, ["configs", rest @ ..]) => configs(method, rest),
-        (method, ["secrets", rest @ ..]) => secrets(method, rest),
-        ("GET", ["swarmr", "v1", "status"]) => Route::Status,
-        ("POST", ["swarmr", "v1", "page"]) => Route::PageOpen,
-        ("GET", ["swarmr", "v1", "load"]) => Route::Load,
-        ("GET", ["swarmr", "v1", "openapi.json"]) => Route::OpenApi,
-        ("GET", ["swarmr", "v1", "clients"]) => Route::ClientList,
-        ("POST", ["swarmr", "v1", "clients"]) => Route::ClientCreate,
-        ("DELETE", ["swarmr", "v1", "clients", name]) => Route::ClientRemove((*name).to_owned()),
-        (method, ["swarmr", "v1", "users", rest @ ..]) => users(method, rest),
-        ("GET", ["swarmr", "v1", "routes"]) => Route::HttpRouteList,
-        ("GET", ["swarmr", "v1", "routes", "ca"]) => Route::HttpRouteCa,
-        ("POST", ["swarmr", "v1", "routes", name, "renew"]) => {
-            Route::HttpRouteRenew((*name).to_owned())
-        }
-        ("POST", ["swarmr", "v1", "volumes", name, "backup"]) => {
-            Route::VolumeBackup((*name).to_owned())
-        }
-        ("POST", ["swarmr", "v1", "volumes", name, "restore"]) => {
-            Route::VolumeRestore((*name).to_owned())
-        }
-        ("POST", ["swarmr", "v1", "backup"]) => Route::Backup,
-        ("POST", ["swarmr", "v1", "backup", "check"]) => Route::BackupCheck,
-        ("POST", ["swarmr", "v1", "restore"]) => Route::Restore,
-        ("POST", ["swarmr", "v1", "nodes", node, "lead"]) => Route::NodeLead((*node).to_owned()),
-        ("GET", ["swarmr", "v1", "tokens"]) => Route::TokenList,
-        ("POST", ["swarmr", "v1", "tokens"]) => Route::TokenCreate,
-        ("DELETE", ["swarmr", "v1", "tokens", name]) => Route::TokenRemove((*name).to_owned()),
-        ("GET", ["swarmr", "v1", "registries"]) => Route::RegistryList,
-        ("POST", ["swarmr", "v1", "registries"]) => Route::RegistryLogin,
-        ("DELETE", ["swarmr", "v1", "registries", name]) => {
-            Route::RegistryRemove((*name).to_owned())
-        }
-        ("GET", ["swarmr", "v1", "webhooks"]) => Route::WebhookList,
-        ("POST", ["swarmr", "v1", "webhooks"]) => Route::WebhookCreate,
-        ("DELETE", ["swarmr", "v1", "webhooks", name]) => Route::WebhookRemove((*name).to_owned()),
-        ("POST", ["swarmr", "v1", "webhooks", name, "test"]) => {
-            Route::WebhookTest((*name).to_owned())
-        }
-        ("GET", ["swarmr", "v1", "operations", key]) => Route::Operation((*key).to_owned()),
-        ("GET", ["swarmr", "v1", "audit"]) => Route::Audit,
-        ("GET", ["swarmr", "v1", "audit", "check"]) => Route::AuditCheck,
-        ("POST", ["swarmr", "v1", "network", "doctor"]) => Route::NetworkDoctor,
-        ("GET", ["swarmr", "v1", "images"]) => Route::ImageList,
-        ("POST", ["swarmr", "v1", "images", "prune"]) => Route::ImagePrune,
-        ("GET", ["swarmr", "v1", "logs"]) => Route::LogHistory,
-        ("DELETE", ["swarmr", "v1", "images", name]) => Route::ImageRemove((*name).to_owned()),
-        ("GET", ["swarmr", "v1", "services", name, "explain"]) => {
-            Route::ServiceExplain((*name).to_owned())
-        }
-        ("POST", ["swarmr", "v1", "services", "plan"]) => Route::ServicePlan(None),
-        ("POST", ["swarmr", "v1", "services", name, "plan"]) => {
-            Route::ServicePlan(Some((*name).to_owned()))
-        }
-        ("POST", ["swarmr", "v1", "containers", container, "connect"]) => {
-            Route::ContainerConnect((*container).to_owned())
-        }
-        ("GET", ["swarmr", "v1", "deleted-volumes"]) => Route::DeletedVolumeList,
-        (method, ["swarmr", "v1", "volumes", rest @ ..]) => own_volumes(method, rest),
-        (method, ["swarmr", "v1", "services", rest @ ..]) => own_services(method, rest),
-        ("POST", ["swarmr", "v1", "configs", config, "renew"]) => {
-            Route::ConfigRenew((*config).to_owned())
-        }
-        ("POST", ["swarmr", "v1", "secrets", secret, "renew"]) => {
-            Route::SecretRenew((*secret).to_owned())
-        }
-        (method, ["swarmr", "v1", kind, rest @ ..]) => ObjectKind::parse(kind)
-            .zip(ObjectAction::parse(method, rest))
-            .map_or(Route::Unknown, |(kind, action)| Route::Object(kind, action)),
-        (_, [] | ["swarmr", ..]) => Route::Unknown,
-        _ => Route::Engine,
-    }
-}
-
-fn swarm(method: &str, rest: &[&str]) -> Route {
-    match (method, rest) {
-        ("GET", []) => Route::SwarmInspect,
-        ("POST", ["init"]) => Route::SwarmInit,
-        ("POST", ["join"]) => Route::SwarmJoin,
-        ("POST", ["leave"]) => Route::SwarmLeave,
-        ("POST", ["update"]) => Route::SwarmUpdate,
-        ("GET", ["unlockkey"]) => Route::SwarmUnlockKey,
-        ("POST", ["unlock"]) => Route::SwarmUnlock,
+    let listed = endpoint::endpoints().find_map(|it| it.route(method.as_str(), &segments));
+    listed.unwrap_or_else(|| match segments.first() {
+        Some(first) if !OWN_PREFIXES.contains(first) => Route::Engine,
         _ => Route::Unknown,
-    }
-}
-
-fn nodes(method: &str, rest: &[&str]) -> Route {
-    match (method, rest) {
-        ("GET", []) => Route::NodeList,
-        ("GET", [node]) => Route::NodeInspect((*node).to_owned()),
-        ("DELETE", [node]) => Route::NodeRemove((*node).to_owned()),
-        ("POST", [node, "update"]) => Route::NodeUpdate((*node).to_owned()),
-        _ => Route::Unknown,
-    }
-}
-
-fn services(method: &str, rest: &[&str]) -> Route {
-    match (method, rest) {
-        ("GET", []) => Route::ServiceList,
-        ("POST", ["create"]) => Route::ServiceCreate,
-        ("GET", [service]) => Route::ServiceInspect((*service).to_owned()),
-        ("DELETE", [service]) => Route::ServiceRemove((*service).to_owned()),
-        ("POST", [service, "update"]) => Route::ServiceUpdate((*service).to_owned()),
-        ("POST", [service, "rebalance"]) => Route::ServiceRebalance((*service).to_owned()),
-        ("GET", [service, "logs"]) => Route::ServiceLogs((*service).to_owned()),
-        ("POST", [service, "run"]) => Route::ServiceRun((*service).to_owned()),
-        _ => Route::Unknown,
-    }
-}
-
-/// Routes the service endpoints that Docker does not have.
-fn own_services(method: &str, rest: &[&str]) -> Route {
-    match (method, rest) {
-        ("GET", [service, "revisions"]) => Route::ServiceRevisions((*service).to_owned()),
-        ("GET", [service, "revisions", revision]) => {
-            Route::ServiceRevision((*service).to_owned(), (*revision).to_owned())
-        }
-        ("POST", [service, verb]) => Verb::parse(verb).map_or(Route::Unknown, |verb| {
-            Route::ServiceSteer((*service).to_owned(), verb)
-        }),
-        _ => Route::Unknown,
-    }
-}
-
-fn own_volumes(method: &str, rest: &[&str]) -> Route {
-    match (method, rest) {
-        ("GET", []) => Route::VolumeList,
-        ("GET", [volume]) => Route::VolumeInspect((*volume).to_owned()),
-        ("DELETE", [volume]) => Route::VolumeRemove((*volume).to_owned()),
-        ("POST", [volume, "undelete"]) => Route::VolumeUndelete((*volume).to_owned()),
-        ("POST", [volume, "purge"]) => Route::VolumePurge((*volume).to_owned()),
-        ("POST", [volume, verb]) => volume_action::Verb::parse(verb)
-            .map_or(Route::Unknown, |verb| {
-                Route::VolumeChange((*volume).to_owned(), verb)
-            }),
-        _ => Route::Unknown,
-    }
-}
-
-fn users(method: &str, rest: &[&str]) -> Route {
-    match (method, rest) {
-        ("GET", []) => Route::UserList,
-        ("POST", ["create"]) => Route::UserCreate,
-        ("POST", [user, "update"]) => Route::UserUpdate((*user).to_owned()),
-        ("DELETE", [user]) => Route::UserRemove((*user).to_owned()),
-        _ => Route::Unknown,
-    }
-}
-
-fn tasks(method: &str, rest: &[&str]) -> Route {
-    match (method, rest) {
-        ("GET", []) => Route::TaskList,
-        ("GET", [task]) => Route::TaskInspect((*task).to_owned()),
-        ("GET", [task, "logs"]) => Route::TaskLogs((*task).to_owned()),
-        _ => Route::Unknown,
-    }
-}
-
-fn networks(method: &str, rest: &[&str]) -> Route {
-    match (method, rest) {
-        ("GET", []) => Route::NetworkList,
-        ("POST", ["create"]) => Route::NetworkCreate,
-        ("POST", ["prune"]) => Route::NetworkPrune,
-        ("GET", [network]) => Route::NetworkInspect((*network).to_owned()),
-        ("DELETE", [network]) => Route::NetworkRemove((*network).to_owned()),
-        ("POST", [network, "connect" | "disconnect"]) => {
-            Route::NetworkConnect((*network).to_owned())
-        }
-        _ => Route::Unknown,
-    }
-}
-
-fn configs(method: &str, rest: &[&str]) -> Route {
-    match (method, rest) {
-        ("GET", []) => Route::ConfigList,
-        ("POST", ["create"]) => Route::ConfigCreate,
-        ("GET", [config]) => Route::ConfigInspect((*config).to_owned()),
-        ("DELETE", [config]) => Route::ConfigRemove((*config).to_owned()),
-        ("POST", [config, "update"]) => Route::ConfigUpdate((*config).to_owned()),
-        _ => Route::Unknown,
-    }
-}
-
-fn secrets(method: &str, rest: &[&str]) -> Route {
-    match (method, rest) {
-        ("GET", []) => Route::SecretList,
-        ("POST", ["create"]) => Route::SecretCreate,
-        ("GET", [secret]) => Route::SecretInspect((*secret).to_owned()),
-        ("DELETE", [secret]) => Route::SecretRemove((*secret).to_owned()),
-        ("POST", [secret, "update"]) => Route::SecretUpdate((*secret).to_owned()),
-        _ => Route::Unknown,
-    }
+    })
 }
 
 #[cfg(test)]

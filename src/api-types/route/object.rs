@@ -43,17 +43,3 @@ pub enum ObjectAction {
     Update(String),
     Remove(String),
 }
-
-impl ObjectAction {
-    /// Parses a method and the path segments after the kind.
-    pub(super) fn parse(method: &str, rest: &[&str]) -> Option<Self> {
-        Some(match (method, rest) {
-            ("GET", []) => Self::List,
-            ("POST", ["create"]) => Self::Create,
-            ("GET", [name]) => Self::Inspect((*name).to_owned()),
-            ("POST", [name, "update"]) => Self::Update((*name).to_owned()),
-            ("DELETE", [name]) => Self::Remove((*name).to_owned()),
-            _ => return None,
-        })
-    }
-}

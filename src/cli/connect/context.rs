@@ -177,12 +177,12 @@ impl ListArgs {
 }
 
 /// Parses the `key=value` argument of `--filter`.
-pub(crate) fn filter(text: &str) -> Result<(String, String), String> {
+pub(crate) fn filter(text: &str) -> Result<(String, String), &'static str> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => {
             Ok((key.trim().to_lowercase(), value.trim().to_owned()))
         }
-        _ => Err("expected KEY=VALUE, such as name=web".to_owned()),
+        _ => Err("expected KEY=VALUE, such as name=web"),
     }
 }
 

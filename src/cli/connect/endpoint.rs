@@ -23,19 +23,19 @@ pub(crate) enum Host {
 }
 
 impl FromStr for Host {
-    type Err = String;
+    type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || "expected unix://PATH or tcp://HOST:PORT".to_owned();
+    fn from_str(text: &str) -> Result<Self, &'static str> {
+        let expected = "expected unix://PATH or tcp://HOST:PORT";
         if let Some(path) = text.strip_prefix("unix://").filter(|path| !path.is_empty()) {
             return Ok(Self::Socket(PathBuf::from(path)));
         }
-        let address = text.strip_prefix("tcp://").ok_or_else(wrong)?;
-        let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
+        let address = text.strip_prefix("tcp://").ok_or(expected)?;
+        let (host, port) = address.rsplit_once(':').ok_or(expected)?;
         let host = host.trim_matches(['[', ']']);
-        let port = port.parse().map_err(|_| wrong())?;
+        let port = port.parse().map_err(|_| expected)?;
         if host.is_empty() {
-            Err(wrong())
+            Err(expected)
         } else {
             Ok(Self::Manager {
                 host: host.to_owned(),
@@ -122,7 +122,12 @@ fn named(name: &str) -> Result<(Host, PathBuf), Failure> {
     })?;
     let unusable = |why: String| Failure::error(format!("context {name}: {why}"));
     let meta: Meta = serde_json::from_slice(&text).map_err(|error| unusable(error.to_string()))?;
-    let host = meta.endpoints.docker.host.parse().map_err(unusable)?;
+    let host = meta
+        .endpoints
+        .docker
+        .host
+        .parse::<Host>()
+        .map_err(|error| unusable(format!("{error:#}")))?;
     Ok((host, contexts.join("tls").join(id).join("docker")))
 }
 

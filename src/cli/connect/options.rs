@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr as _;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use clap::{Arg, Args};
 use swarmr_io::engine_address::EngineAddress;
 use swarmr_io::http::Target;
@@ -216,21 +217,21 @@ pub(crate) fn daemon_args(global: &Global, flags: DaemonFlags) -> DaemonArgs {
     }
 }
 
-fn election_timeout(text: &str) -> Result<Nanos, String> {
-    let timeout = parse::duration(text).map_err(|error| error.to_string())?;
+fn election_timeout(text: &str) -> anyhow::Result<Nanos> {
+    let timeout = parse::duration(text)?;
     let [least, most] = ELECTION_TIMEOUTS;
     if (least..=most).contains(&timeout) {
         Ok(timeout)
     } else {
-        Err("expected a duration from 150ms to 10s".to_owned())
+        Err(anyhow!("expected a duration from 150ms to 10s"))
     }
 }
 
 /// Parses a socket path with an optional `unix://` prefix.
-pub(crate) fn socket_path(text: &str) -> Result<PathBuf, String> {
+pub(crate) fn socket_path(text: &str) -> anyhow::Result<PathBuf> {
     let path = text.strip_prefix("unix://").unwrap_or(text);
     if path.is_empty() || path.contains("://") {
-        return Err("expected the path of a unix socket".to_owned());
+        bail!("expected the path of a unix socket");
     }
     Ok(PathBuf::from(path))
 }
@@ -243,21 +244,24 @@ mod tests {
     fn election_timeout_is_within_its_range_and_can_be_saved_as_text() {
         for millis in [150, 1_500, 10_000] {
             let timeout = Nanos::from_millis(millis);
-            assert_eq!(election_timeout(&timeout.to_string()), Ok(timeout));
+            assert_eq!(election_timeout(&timeout.to_string()).unwrap(), timeout);
         }
         for text in ["0", "149ms", "11s"] {
-            let error = election_timeout(text).unwrap_err();
+            let error = election_timeout(text).unwrap_err().to_string();
             assert_eq!(error, "expected a duration from 150ms to 10s");
         }
     }
 
     #[test]
     fn sockets_are_paths_with_or_without_a_scheme() {
-        assert_eq!(socket_path("/run/s"), Ok("/run/s".into()));
-        assert_eq!(socket_path("unix:///run/s"), Ok("/run/s".into()));
-        let error = socket_path("tcp://127.0.0.1:1").unwrap_err();
+        assert_eq!(socket_path("/run/s").unwrap(), PathBuf::from("/run/s"));
+        assert_eq!(
+            socket_path("unix:///run/s").unwrap(),
+            PathBuf::from("/run/s")
+        );
+        let error = socket_path("tcp://127.0.0.1:1").unwrap_err().to_string();
         assert!(error.contains("path of a unix socket"), "{error}");
-        let error = socket_path("").unwrap_err();
+        let error = socket_path("").unwrap_err().to_string();
         assert!(error.contains("path of a unix socket"), "{error}");
     }
 }

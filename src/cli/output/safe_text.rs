@@ -146,6 +146,12 @@ impl Printable for String {
     }
 }
 
+impl Printable for anyhow::Error {
+    fn to_safe_text(&self) -> SafeText {
+        format!("{self:#}").to_safe_text()
+    }
+}
+
 impl<T: Printable + ?Sized> Printable for &T {
     fn to_safe_text(&self) -> SafeText {
         T::to_safe_text(self)

@@ -35,19 +35,15 @@ impl Kind {
         }
     }
 
-    /// Returns the prefix of API keys such as `SecretName`.
-    const fn word(self) -> &'static str {
+    const fn file_kind(self) -> FileKind {
         match self {
-            Self::Secret => "Secret",
-            Self::Config => "Config",
+            Self::Secret => FileKind::Secret,
+            Self::Config => FileKind::Config,
         }
     }
 
     const fn noun(self) -> &'static str {
-        match self {
-            Self::Secret => "secret",
-            Self::Config => "config",
-        }
+        self.file_kind().word()
     }
 }
 
@@ -91,7 +87,7 @@ pub(super) async fn ensure(
     let followed = volumes
         .flat_map(|volume| &volume.files)
         .map(|file| &file.from);
-    let followed = followed.filter(|from| from.kind.word() == kind.noun());
+    let followed = followed.filter(|from| from.kind == kind.file_kind());
     let followed: BTreeSet<&String> = followed.map(|from| &from.name).collect();
     let mut placed = BTreeMap::new();
     for file in files {
@@ -256,12 +252,11 @@ pub(super) fn resolve_all(
 }
 
 fn resolve_references(references: &mut [Value], kind: Kind, placed: &BTreeMap<String, FileRef>) {
-    let name = format!("{}Name", kind.word());
-    let id = format!("{}ID", kind.word());
+    let kind = kind.file_kind();
     for reference in references {
-        if let Some(object) = reference[&name].as_str().and_then(|name| placed.get(name)) {
-            reference[&id] = json!(object.id);
-            reference[&name] = json!(object.name);
+        if let Some(object) = kind.name_in(reference).and_then(|name| placed.get(name)) {
+            kind.set_id(reference, &object.id);
+            kind.set_name(reference, &object.name);
         }
     }
 }
@@ -269,24 +264,12 @@ fn resolve_references(references: &mut [Value], kind: Kind, placed: &BTreeMap<St
 /// Returns the names of the secrets and configs that a service's containers and routes use.
 pub fn files_of(spec: &ServiceSpec) -> Vec<String> {
     let routes = spec.routes();
-    let mounted = spec.container_specs().flat_map(|container| {
-        let secrets = referenced_names(&container.secrets, Kind::Secret);
-        secrets.chain(referenced_names(&container.configs, Kind::Config))
-    });
+    let references = spec.container_specs().flat_map(|it| it.written_files());
+    let mounted = references.filter_map(|(kind, reference)| kind.name_in(reference));
     let names = mounted
         .chain(spec.value_refs().map(|reference| reference.name.as_str()))
         .chain(routes.iter().flat_map(HttpRoute::secrets));
     names.map(str::to_owned).collect()
-}
-
-fn referenced_names(references: &[Value], kind: Kind) -> impl Iterator<Item = &str> {
-    let name = match kind {
-        Kind::Secret => "SecretName",
-        Kind::Config => "ConfigName",
-    };
-    references
-        .iter()
-        .filter_map(move |reference| reference[name].as_str())
 }
 
 #[cfg(test)]

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::container::{DnsConfig, Healthcheck, Ulimit};
+use swarmr_spec::file::FileKind;
 use swarmr_spec::service::Labels;
 use swarmr_spec::{ContainerSpec, parse};
 
-use super::files::{Kind, references};
+use super::files::references;
 use super::{Scope, mounts};
 use crate::dotenv;
 use crate::fields::Fields;
@@ -49,8 +50,8 @@ pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Container
         healthcheck: fields.inner("healthcheck").map(healthcheck),
         hosts: fields.parsed_each("extra_hosts", parse::host),
         dns_config: dns(fields),
-        secrets: references(scope, Kind::Secret, fields),
-        configs: references(scope, Kind::Config, fields),
+        secrets: references(scope, FileKind::Secret, fields),
+        configs: references(scope, FileKind::Config, fields),
         isolation: fields.text("isolation"),
         init: fields.truth("init"),
         sysctls: fields.pairs("sysctls"),

@@ -1,7 +1,8 @@
 //! Converts secrets, configs and the services' references to them.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarmr_spec::config::Payload;
+use swarmr_spec::file::{FileKind, FileTarget};
 
 use super::{Scope, StackFile};
 use crate::fields::Fields;
@@ -56,19 +57,16 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
     file
 }
 
-/// The kind of object that a service mounts.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Kind {
-    Secret,
-    Config,
-}
-
 /// Converts a service's `secrets` or `configs` to the API's format, without IDs, which only the
 /// daemon knows.
-pub(super) fn references(scope: &Scope<'_>, kind: Kind, service: &mut Fields<'_>) -> Vec<Value> {
-    let (key, word, known) = match kind {
-        Kind::Secret => ("secrets", "Secret", &scope.secrets),
-        Kind::Config => ("configs", "Config", &scope.configs),
+pub(super) fn references(
+    scope: &Scope<'_>,
+    kind: FileKind,
+    service: &mut Fields<'_>,
+) -> Vec<Value> {
+    let (key, known) = match kind {
+        FileKind::Secret => ("secrets", &scope.secrets),
+        FileKind::Config => ("configs", &scope.configs),
     };
     let mut references = Vec::new();
     for mut fields in service.maps(key) {
@@ -78,16 +76,15 @@ pub(super) fn references(scope: &Scope<'_>, kind: Kind, service: &mut Fields<'_>
         let gid = fields.text("gid");
         let mode = file_mode(&mut fields);
         match known.get(&source) {
-            Some(file) => references.push(json!({
-                "File": {
-                    "Name": target,
-                    "UID": uid.as_deref().unwrap_or("0"),
-                    "GID": gid.as_deref().unwrap_or("0"),
-                    "Mode": mode.unwrap_or(0o444),
-                },
-                format!("{word}ID"): "",
-                format!("{word}Name"): file.name,
-            })),
+            Some(file) => {
+                let target = FileTarget {
+                    name: &target,
+                    uid: uid.as_deref().unwrap_or("0"),
+                    gid: gid.as_deref().unwrap_or("0"),
+                    mode: mode.unwrap_or(0o444),
+                };
+                references.push(kind.reference("", &file.name, &target));
+            }
             None => fields.error(format!(
                 "{source:?} is not defined in the top-level \"{key}\": define it there, as external if it \
                  already exists"
@@ -96,8 +93,7 @@ pub(super) fn references(scope: &Scope<'_>, kind: Kind, service: &mut Fields<'_>
         fields.end();
     }
     // Sort by name, as Docker's client does, so that both clients produce the same spec.
-    let name = format!("{word}Name");
-    references.sort_by_cached_key(|reference| reference[&name].as_str().map(str::to_owned));
+    references.sort_by_cached_key(|reference| kind.name_in(reference).map(str::to_owned));
     references
 }
 

@@ -1,8 +1,8 @@
 //! Converts volume, bind and tmpfs mounts.
 
-use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use swarmr_spec::container::Mount;
+use swarmr_spec::mount_options::MountOption;
 use swarmr_spec::parse;
 use swarmr_spec::service::Labels;
 
@@ -104,30 +104,27 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
     if mount.target.is_empty() {
         fields.error("\"target\" is required: the path inside the container");
     }
-    if let Some(consistency) = fields.text("consistency") {
-        mount
-            .options
-            .insert("Consistency".to_owned(), json!(consistency));
-    }
-    let mut options = Map::new();
+    put(
+        &mut mount,
+        MountOption::Consistency,
+        fields.text("consistency"),
+    );
     if let Some(mut bind) = fields.inner("bind") {
-        put(&mut options, "Propagation", bind.text("propagation"));
         put(
-            &mut options,
-            "CreateMountpoint",
-            bind.truth("create_host_path").filter(|it| *it),
+            &mut mount,
+            MountOption::Propagation,
+            bind.text("propagation"),
         );
+        let creates_path = bind.truth("create_host_path").filter(|it| *it);
+        put(&mut mount, MountOption::CreateMountpoint, creates_path);
         let recursive = [
-            ("enabled", ""),
-            ("disabled", "NonRecursive"),
-            ("writable", "ReadOnlyNonRecursive"),
-            ("readonly", "ReadOnlyForceRecursive"),
+            ("enabled", None),
+            ("disabled", Some(MountOption::NonRecursive)),
+            ("writable", Some(MountOption::ReadOnlyNonRecursive)),
+            ("readonly", Some(MountOption::ReadOnlyForceRecursive)),
         ];
-        if let Some(option) = bind
-            .word("recursive", &recursive)
-            .filter(|it| !it.is_empty())
-        {
-            options.insert(option.to_owned(), json!(true));
+        if let Some(option) = bind.word("recursive", &recursive).flatten() {
+            mount.set_option(option, true);
         }
         bind.warn_ignored(&[("selinux", "SELinux labels are not passed to the engine")]);
         check_mount_type(&bind, kind, "bind");
@@ -135,32 +132,33 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
     }
     if let Some(mut volume) = fields.inner("volume") {
         put(
-            &mut options,
-            "NoCopy",
+            &mut mount,
+            MountOption::NoCopy,
             volume.truth("nocopy").filter(|it| *it),
         );
-        put(&mut options, "Subpath", volume.text("subpath"));
-        let labels = volume.pairs("labels");
         put(
-            &mut options,
-            "Labels",
-            (!labels.is_empty()).then_some(labels),
+            &mut mount,
+            MountOption::VolumeSubpath,
+            volume.text("subpath"),
         );
+        for (key, value) in volume.pairs("labels") {
+            mount.insert_option(MountOption::VolumeLabels, &key, &value);
+        }
         check_mount_type(&volume, kind, "volume");
         volume.end();
     }
     if let Some(mut tmpfs) = fields.inner("tmpfs") {
         put(
-            &mut options,
-            "SizeBytes",
+            &mut mount,
+            MountOption::TmpfsSizeBytes,
             tmpfs.amount("size", parse::bytes),
         );
-        put(&mut options, "Mode", file_mode(&mut tmpfs));
+        put(&mut mount, MountOption::TmpfsMode, file_mode(&mut tmpfs));
         check_mount_type(&tmpfs, kind, "tmpfs");
         tmpfs.end();
     }
     if let Some(mut image) = fields.inner("image") {
-        put(&mut options, "Subpath", image.text("subpath"));
+        put(&mut mount, MountOption::ImageSubpath, image.text("subpath"));
         check_mount_type(&image, kind, "image");
         image.end();
     }
@@ -183,20 +181,9 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         ));
     }
     if kind == "volume" && !mount.source.is_empty() {
-        named(scope, &fields, &mut mount, &mut options);
+        named(scope, &fields, &mut mount);
     }
     fields.end();
-    let group = match kind {
-        "bind" => "BindOptions",
-        "tmpfs" => "TmpfsOptions",
-        "image" => "ImageOptions",
-        _ => "VolumeOptions",
-    };
-    if !options.is_empty() {
-        mount
-            .options
-            .insert(group.to_owned(), Value::Object(options));
-    }
     if let Some(pin) = pin {
         mount.set_pin(pin);
     }
@@ -211,19 +198,14 @@ fn check_mount_type(fields: &Fields<'_>, kind: &str, own: &str) {
     }
 }
 
-fn put(options: &mut Map<String, Value>, key: &str, value: Option<impl Serialize>) {
+fn put(mount: &mut Mount, option: MountOption, value: Option<impl Into<Value>>) {
     if let Some(value) = value {
-        options.insert(key.to_owned(), json!(value));
+        mount.set_option(option, value);
     }
 }
 
 /// Resolves a named volume, which belongs to the stack or is external.
-fn named(
-    scope: &Scope<'_>,
-    fields: &Fields<'_>,
-    mount: &mut Mount,
-    options: &mut Map<String, Value>,
-) {
+fn named(scope: &Scope<'_>, fields: &Fields<'_>, mount: &mut Mount) {
     let Some(volume) = scope.volumes.get(&mount.source) else {
         fields.error(format!(
             "volume {:?} is not defined in the top-level \"volumes\": define it there, or start a path with \
@@ -237,18 +219,10 @@ fn named(
         return;
     }
     let mut labels = volume.labels.clone();
-    if let Some(Value::Object(own)) = options.remove("Labels") {
-        let own = own
-            .into_iter()
-            .filter_map(|(key, value)| Some((key, value.as_str()?.to_owned())));
-        labels.extend(own);
-    }
-    options.insert("Labels".to_owned(), json!(labels));
-    if volume.driver.is_some() || !volume.driver_opts.is_empty() {
-        let mut driver = Map::new();
-        put(&mut driver, "Name", volume.driver.clone());
-        let opts = volume.driver_opts.clone();
-        put(&mut driver, "Options", (!opts.is_empty()).then_some(opts));
-        options.insert("DriverConfig".to_owned(), Value::Object(driver));
+    labels.extend(mount.option_map(MountOption::VolumeLabels));
+    mount.set_option(MountOption::VolumeLabels, Value::from_iter(labels));
+    put(mount, MountOption::DriverName, volume.driver.clone());
+    for (key, value) in &volume.driver_opts {
+        mount.insert_option(MountOption::DriverOptions, key, value);
     }
 }

@@ -1,7 +1,7 @@
 //! A service's `tmpfs`, in the syntax of `docker run --tmpfs`.
 
-use serde_json::{Map, Value, json};
 use swarmr_spec::container::Mount;
+use swarmr_spec::mount_options::MountOption;
 use swarmr_spec::{ServiceSpec, parse};
 
 use crate::fields::Fields;
@@ -59,22 +59,25 @@ pub(super) fn add(spec: &mut ServiceSpec, service: &mut Fields<'_>) {
 /// Parses an entry such as `/run` or `/run:size=64m,mode=1777`.
 fn tmpfs(text: &str) -> Result<Tmpfs, String> {
     let (target, written) = text.split_once(':').unwrap_or((text, ""));
-    let mut options = Map::new();
-    let mut read_only = false;
+    let mut mount = Mount {
+        kind: Some("tmpfs".to_owned()),
+        target: target.to_owned(),
+        ..Mount::default()
+    };
     let mut needs_engine = false;
     for option in written.split(',').filter(|option| !option.is_empty()) {
         match option.split_once('=') {
             Some(("size", size)) if is_percentage(size) => needs_engine = true,
             Some(("size", size)) => {
                 let size = parse::bytes(size).map_err(|error| error.to_string())?;
-                options.insert("SizeBytes".to_owned(), json!(size));
+                mount.set_option(MountOption::TmpfsSizeBytes, size);
             }
             Some(("mode", mode)) => {
                 let mode = u32::from_str_radix(mode, 8)
                     .map_err(|_| format!("expected an octal mode, got {mode:?}"))?;
-                options.insert("Mode".to_owned(), json!(mode));
+                mount.set_option(MountOption::TmpfsMode, mode);
             }
-            None if option == "ro" => read_only = true,
+            None if option == "ro" => mount.read_only = true,
             None if DEFAULTS.contains(&option) => {}
             pair if ENGINE_OPTIONS.contains(&pair.map_or(option, |(name, _)| name)) => {
                 needs_engine = true
@@ -88,17 +91,6 @@ fn tmpfs(text: &str) -> Result<Tmpfs, String> {
     }
     if needs_engine {
         return Ok(Tmpfs::Engine(target.to_owned(), written.to_owned()));
-    }
-    let mut mount = Mount {
-        kind: Some("tmpfs".to_owned()),
-        target: target.to_owned(),
-        read_only,
-        ..Mount::default()
-    };
-    if !options.is_empty() {
-        mount
-            .options
-            .insert("TmpfsOptions".to_owned(), Value::Object(options));
     }
     Ok(Tmpfs::Mount(mount))
 }

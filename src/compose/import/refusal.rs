@@ -12,9 +12,6 @@ pub(super) fn of(spec: &ServiceSpec) -> Option<String> {
             .other
             .get("PluginSpec")
             .is_some_and(|it| !is_trivial(it));
-    let privileges = task.container_spec.other.get("Privileges");
-    let credentials = privileges.is_some_and(|it| !is_trivial(&it["CredentialSpec"]));
-    let mut configs = task.container_spec.configs.iter();
     let why = if is_plugin {
         "it is an engine plugin, and swarmr runs only containers: install it on each node with \"docker \
          plugin install\""
@@ -22,9 +19,9 @@ pub(super) fn of(spec: &ServiceSpec) -> Option<String> {
         return Some(format!(
             "its runtime is {runtime}, and swarmr runs containers only"
         ));
-    } else if credentials {
+    } else if task.container_spec.privileges().credential_spec.is_some() {
         "its credential spec is for Windows, where swarmr does not run"
-    } else if configs.any(|config| config.get("Runtime").is_some_and(|it| !it.is_null())) {
+    } else if task.container_spec.has_runtime_config() {
         "it has a runtime config, which is used for Windows credential specs and is not supported"
     } else {
         return None;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::container::Mount;
 use swarmr_spec::difference::differences;
+use swarmr_spec::file::FileKind;
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::service::PublishMode;
 use swarmr_spec::validate::validate;
@@ -261,7 +261,7 @@ impl ImportContext<'_> {
     /// Returns the service's secrets whose content is unavailable.
     fn lacking(&self, spec: &ServiceSpec) -> BTreeSet<String> {
         let secrets = spec.task_template.container_spec.secrets.iter();
-        let names = secrets.filter_map(|secret| secret["SecretName"].as_str());
+        let names = secrets.filter_map(|secret| FileKind::Secret.name_in(secret));
         let lacks = |name: &&str| {
             let item = self.other(Kind::Secret, name);
             !matches!(
@@ -291,13 +291,7 @@ fn by_names(spec: &mut ServiceSpec, names: &BTreeMap<&str, &str>) {
         }
     }
     networks.sort_by(|left, right| left.target.cmp(&right.target));
-    let container = &mut spec.task_template.container_spec;
-    for (references, id) in [
-        (&mut container.secrets, "SecretID"),
-        (&mut container.configs, "ConfigID"),
-    ] {
-        for reference in references {
-            reference[id] = Value::String(String::new());
-        }
+    for (kind, reference) in spec.task_template.container_spec.written_files_mut() {
+        kind.set_id(reference, "");
     }
 }

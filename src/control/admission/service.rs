@@ -1,7 +1,7 @@
 //! The canonical form of a service spec.
 
+use swarmr_spec::mount_options::OptionGroup;
 use swarmr_spec::network::is_nodes_own;
-use swarmr_spec::nullable::is_trivial;
 use swarmr_spec::policy::{FailureAction, UpdateConfig, UpdateOrder};
 use swarmr_spec::service::{EndpointMode, NetworkAttachmentConfig};
 use swarmr_spec::{Mode, ServiceSpec};
@@ -55,10 +55,7 @@ pub fn normalise(spec: &mut ServiceSpec) {
     for mount in spec.container_specs_mut().flat_map(|it| &mut it.mounts) {
         // Docker's default mount type is bind. Apply it only to absolute paths: any other source is
         // treated as a volume name, whereas Docker would fail to mount it.
-        let is_volume = mount
-            .options
-            .get("VolumeOptions")
-            .is_some_and(|it| !is_trivial(it));
+        let is_volume = mount.has_options(OptionGroup::Volume);
         if mount.kind.is_none() && mount.source.starts_with('/') && !is_volume {
             mount.kind = Some("bind".to_owned());
         }

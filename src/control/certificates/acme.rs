@@ -238,7 +238,7 @@ impl Client<'_> {
         Ok(account)
     }
 
-    async fn store_account(&self, credentials: SecretPayload) -> Result<u64, String> {
+    async fn store_account(&self, credentials: SecretPayload) -> anyhow::Result<u64> {
         let account = AcmeAccount {
             directory: self.routing.acme_directory().to_owned(),
             email: self.routing.acme_email.clone(),

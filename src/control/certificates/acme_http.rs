@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::header::{CONTENT_TYPE, RETRY_AFTER};
@@ -25,14 +26,14 @@ pub(super) struct AcmeHttp {
 }
 
 impl AcmeHttp {
-    pub(super) fn new(routing: &Routing) -> Result<Self, String> {
+    pub(super) fn new(routing: &Routing) -> anyhow::Result<Self> {
         let roots = routing
             .acme_root
             .as_deref()
             .map(Roots::from_pem)
             .transpose();
         Ok(Self {
-            roots: roots.map_err(|why| format!("cannot use the cluster's --acme-root: {why}"))?,
+            roots: roots.map_err(|why| anyhow!("cannot use the cluster's --acme-root: {why}"))?,
             retry_after: Arc::default(),
         })
     }
@@ -42,20 +43,18 @@ impl AcmeHttp {
         *self.retry_after.borrow()
     }
 
-    async fn send(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, String> {
+    async fn send(self, request: Request<BodyWrapper<Bytes>>) -> anyhow::Result<BytesResponse> {
         let (head, body) = request.into_parts();
         let server = head.uri.authority().map_or("", |it| it.as_str()).to_owned();
         if head.uri.scheme_str() != Some("https") {
-            return Err(format!(
-                "the ACME server referred to {server} without HTTPS"
-            ));
+            bail!("the ACME server referred to {server} without HTTPS");
         }
         let is_post = head.method == Method::POST;
         let Ok(body) = body.collect().await;
         let request = Request::from_parts(head, body.to_bytes());
         let response = exchange(request, self.roots.as_ref(), DEADLINE).await;
         let response =
-            response.map_err(|error| format!("cannot reach the ACME server {server}: {error}"))?;
+            response.map_err(|error| anyhow!("cannot reach the ACME server {server}: {error}"))?;
         let (mut parts, body) = response.into_parts();
         let delay = retry_after::delay(&parts.headers);
         if delay.is_none() {
@@ -75,7 +74,7 @@ impl AcmeHttp {
                 body: Box::new(body),
             })
         } else {
-            Err(format!(
+            Err(anyhow!(
                 "the ACME server {server} returned {}",
                 parts.status
             ))

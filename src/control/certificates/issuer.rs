@@ -146,7 +146,10 @@ impl Issuer {
             if let Err(error) =
                 job::commit(&*self.control, CertificateChange::Remove { host }).await
             {
-                tracing::debug!(error, "failed to remove an unused certificate");
+                tracing::debug!(
+                    error = format!("{error:#}"),
+                    "failed to remove an unused certificate"
+                );
                 return;
             }
         }

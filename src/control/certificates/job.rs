@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use swarmr_api_types::format::escape_controls;
 use swarmr_spec::routing::CertificateSource;
 use swarmr_spec::{Nanos, Timestamp};
@@ -37,6 +38,12 @@ pub(super) enum Stop {
     },
     /// The attempt is no longer due, because another manager has made one or the settings changed.
     Superseded,
+}
+
+impl From<anyhow::Error> for Stop {
+    fn from(error: anyhow::Error) -> Self {
+        error.to_string().into()
+    }
 }
 
 impl From<String> for Stop {
@@ -159,7 +166,7 @@ impl Job {
         self.control.cluster_time(&self.control.local_state())
     }
 
-    pub(super) async fn commit(&self, change: CertificateChange) -> Result<u64, String> {
+    pub(super) async fn commit(&self, change: CertificateChange) -> anyhow::Result<u64> {
         commit(&*self.control, change).await
     }
 
@@ -170,7 +177,7 @@ impl Job {
         while let Err(error) = self.commit(change.clone()).await {
             tracing::warn!(
                 host = self.host,
-                error,
+                error = format!("{error:#}"),
                 "cannot record an attempt to issue a certificate"
             );
             sleep(pause).await;
@@ -187,7 +194,7 @@ impl Job {
 pub(super) async fn commit(
     control: &dyn Control,
     change: CertificateChange,
-) -> Result<u64, String> {
+) -> anyhow::Result<u64> {
     let proposal = control.propose(Op::ChangeCertificates(Box::new(change)), None);
     let error = match timeout(MANAGER_DEADLINE, proposal).await {
         Ok(Ok(Reply::Written { version })) => return Ok(version),
@@ -196,7 +203,7 @@ pub(super) async fn commit(
         Ok(Err(error)) => error.to_string(),
         Err(_) => timed_out(),
     };
-    Err(format!("cannot write to the cluster's state: {error}"))
+    Err(anyhow!("cannot write to the cluster's state: {error}"))
 }
 
 fn timed_out() -> String {

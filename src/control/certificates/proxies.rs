@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::bail;
 use swarmr_spec::NodeId;
 use swarmr_state::{ClusterVersion, State};
 use tokio::time::{Instant, sleep};
@@ -38,7 +39,7 @@ pub(super) async fn any_runs(control: &dyn Control) -> bool {
 }
 
 /// Waits until the proxies serve the challenge that was committed at `index`.
-pub(super) async fn wait_for(control: &dyn Control, index: u64) -> Result<(), String> {
+pub(super) async fn wait_for(control: &dyn Control, index: u64) -> anyhow::Result<()> {
     let deadline = Instant::now() + DEADLINE;
     loop {
         let nodes = candidates(&control.local_state());
@@ -49,10 +50,10 @@ pub(super) async fn wait_for(control: &dyn Control, index: u64) -> Result<(), St
             return Ok(());
         }
         if is_late {
-            return Err(format!(
+            bail!(
                 "no node's proxy received the ACME challenge within {} s; see swarmr status",
                 DEADLINE.as_secs()
-            ));
+            );
         }
         sleep(POLL_INTERVAL).await;
     }

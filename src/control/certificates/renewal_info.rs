@@ -102,7 +102,7 @@ async fn update(
         if let Err(error) = committed {
             tracing::warn!(
                 host = stored.host,
-                error,
+                error = format!("{error:#}"),
                 "cannot store a certificate's renewal time"
             );
             return DELAY_MIN;

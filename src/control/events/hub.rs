@@ -1,9 +1,10 @@
 //! Derives cluster events from published states, buffers them and serves them to subscribers.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use swarmr_api_types::Event;
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::State;
@@ -61,7 +62,7 @@ pub struct Interest {
 
 impl EventHub {
     fn publish(&self, batch: Batch, steady: impl Fn(&Event) -> Timestamp) {
-        let mut kept = self.kept();
+        let mut kept = self.kept.lock();
         let mut next = *self.next.borrow();
         if let Some(at) = batch.omitted_until {
             // The buffered events are older than the omitted ones, and would hide the gap.
@@ -87,10 +88,6 @@ impl EventHub {
         }
         // Readers rely on the number and the buffers changing together.
         self.next.send_replace(next);
-    }
-
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -170,7 +167,7 @@ impl Reader {
 
     /// Fetches the new events. Returns the time of the newest one of interest that was missed.
     fn refill(&mut self) -> Option<Timestamp> {
-        let kept = self.hub.kept();
+        let kept = self.hub.kept.lock();
         let first = std::mem::replace(&mut self.next, *self.hub.next.borrow());
         self.read = kept.since(first);
         kept.dropped_since(first, self.interest?)

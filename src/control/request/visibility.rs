@@ -1,8 +1,9 @@
 //! The part of the cluster that a caller may see.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use swarmr_spec::OperationId;
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_state::{Op, Rejected, State};
@@ -30,11 +31,11 @@ impl RestrictedStates {
         let whole_ref = Arc::downgrade(whole);
         let is_wanted =
             |it: &&Restricted| it.whole.ptr_eq(&whole_ref) && it.namespaces == *namespaces;
-        if let Some(found) = self.entries().iter().find(is_wanted) {
+        if let Some(found) = self.0.lock().iter().find(is_wanted) {
             return found.state.clone();
         }
         let state = Arc::new(compute::in_place(|| whole.restricted_to(namespaces)));
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         entries.retain(|it| it.whole.strong_count() > 0);
         entries.truncate(CACHED - 1);
         entries.push_front(Restricted {
@@ -43,10 +44,6 @@ impl RestrictedStates {
             state: state.clone(),
         });
         state
-    }
-
-    fn entries(&self) -> MutexGuard<'_, VecDeque<Restricted>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

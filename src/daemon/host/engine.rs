@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use swarmr_agent::{
     Agent, AgentConfig, FakeNetworkDriver, ImageSharing, Inventory, NetDriver, NetworkDriver,
     TaskSockets, TaskStorage, clear_memory, described_volumes, remove_everything,
@@ -176,10 +176,10 @@ impl Engine {
     }
 
     /// Returns the node description for creating or joining a cluster.
-    pub(crate) async fn describe(&self) -> Result<NodeDescription, String> {
+    pub(crate) async fn describe(&self) -> anyhow::Result<NodeDescription> {
         let described = self.runtime.describe().await.map_err(|error| {
             let place = self.socket.as_ref().map_or_else(|| "fake".to_owned(), |socket| socket.display().to_string());
-            format!(
+            anyhow!(
                 "the container engine at {place} is not responding: {error}. Install or start Docker 20.10 or \
                  newer, or set --engine unix://PATH; run swarmr check to list missing requirements"
             )

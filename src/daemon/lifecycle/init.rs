@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use anyhow::anyhow;
 use swarmr_control::daemon::{InitRequest, LifecycleError};
 use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role as CertificateRole, Token};
 use swarmr_net::in_words;
@@ -127,24 +128,25 @@ impl Daemon {
         identity: Arc<NodeIdentity>,
         settings: Settings,
         init: Option<InitCluster>,
-    ) -> Result<Arc<Node>, String> {
-        let message = |error: anyhow::Error| format!("{error:#}");
+    ) -> anyhow::Result<Arc<Node>> {
         let advertise = settings.advertise.to_string();
         let node = self
             .start_node(endpoint, identity.clone(), settings.clone())
-            .await
-            .map_err(message)?;
+            .await?;
         let made = match (node.manager(), init) {
-            (Some(manager), Some(init)) => manager.initialize(&advertise, init).await,
+            (Some(manager), Some(init)) => manager
+                .initialize(&advertise, init)
+                .await
+                .map_err(anyhow::Error::msg),
             (Some(_), None) => Ok(()),
-            (None, _) => Err("the manager did not start".to_owned()),
+            (None, _) => Err(anyhow!("the manager did not start")),
         };
         // Save the identity and settings only once the cluster exists, because a restart resumes
         // from them.
         let kept = made.and_then(|()| {
-            self.disk.save_identity(&identity).map_err(message)?;
-            self.disk.save_settings(&settings).map_err(message)?;
-            node.follow_lock().map_err(message)
+            self.disk.save_identity(&identity)?;
+            self.disk.save_settings(&settings)?;
+            node.follow_lock()
         });
         if let Err(error) = kept {
             node.stop(STOP_DEADLINE).await;
@@ -155,24 +157,21 @@ impl Daemon {
 }
 
 /// Creates a new cluster's CA and its first node's certificate.
-fn found(cluster: ClusterId, node: NodeId, life: Nanos) -> Result<(Ca, NodeIdentity), String> {
+fn found(cluster: ClusterId, node: NodeId, life: Nanos) -> anyhow::Result<(Ca, NodeIdentity)> {
     let now = SystemTime::now();
     let cluster = cluster.to_string();
     let node = node.to_string();
-    let authority = Ca::create(&cluster, now).map_err(|error| in_words(&error))?;
-    let key = NodeKey::generate().map_err(|error| in_words(&error))?;
-    let csr = key.csr().map_err(|error| in_words(&error))?;
-    let chain_pem = authority
-        .issue(
-            &csr,
-            &node,
-            CertificateRole::Manager,
-            &cluster,
-            life.to_std(),
-            now,
-        )
-        .map_err(|error| in_words(&error))?;
-    let identity = NodeIdentity::from_pem(&chain_pem, key, authority.root_pem())
-        .map_err(|error| in_words(&error))?;
+    let authority = Ca::create(&cluster, now)?;
+    let key = NodeKey::generate()?;
+    let csr = key.csr()?;
+    let chain_pem = authority.issue(
+        &csr,
+        &node,
+        CertificateRole::Manager,
+        &cluster,
+        life.to_std(),
+        now,
+    )?;
+    let identity = NodeIdentity::from_pem(&chain_pem, key, authority.root_pem())?;
     Ok((authority, identity))
 }

@@ -4,6 +4,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use bytes::Bytes;
 use swarmr_control::daemon::{JoinRequest, LifecycleError};
 use swarmr_io::clock::timestamp;
@@ -91,7 +92,7 @@ impl Daemon {
         let raised = self
             .disk
             .raise_level(grant.level.min(ClusterVersion::NEWEST));
-        raised.map_err(|error| failed(format!("{error:#}")))?;
+        raised.map_err(failed)?;
         let identity = NodeIdentity::from_pem(&grant.chain_pem, key, &grant.roots_pem)
             .map_err(|error| failed(in_words(&error)))?;
         compare_clocks(self.clock.now(), timestamp(identity.signed_at())).map_err(failed)?;
@@ -132,7 +133,7 @@ impl Daemon {
         let node = self
             .start_node(endpoint.clone(), identity.clone(), settings)
             .await
-            .map_err(|error| failed(format!("{error:#}")))?;
+            .map_err(failed)?;
         let managers = match request_admission(endpoint, remote, &admit).await {
             Ok(managers) => managers,
             Err(error) => {
@@ -143,7 +144,7 @@ impl Daemon {
         let kept = self.disk.save_identity(&identity);
         if let Err(error) = kept.and_then(|()| node.set_managers(managers)) {
             node.stop(STOP_DEADLINE).await;
-            return Err(failed(format!("{error:#}")));
+            return Err(failed(error));
         }
         Ok(node)
     }
@@ -232,7 +233,7 @@ async fn request_certificate(
         token: token.to_string(),
         csr_pem,
     };
-    let request = codec::encode(&request).map_err(|error| failed(error.to_string()))?;
+    let request = codec::encode(&request).map_err(failed)?;
     let reply = call(
         &connection,
         Bytes::from(request),
@@ -241,7 +242,7 @@ async fn request_certificate(
     )
     .await
     .map_err(|error| unreachable(&error))?;
-    match codec::decode::<JoinReply>(&reply).map_err(|error| failed(error.to_string()))? {
+    match codec::decode::<JoinReply>(&reply).map_err(failed)? {
         JoinReply::Granted(grant) => Ok(*grant),
         JoinReply::Denied(why) if token.is_sound() => Err(LifecycleError::Denied(why)),
         JoinReply::Denied(why) => Err(LifecycleError::Denied(format!(
@@ -265,7 +266,7 @@ async fn request_admission(
         .connect_any_manager(remote, ADMIT, JOIN_DEADLINE)
         .await
         .map_err(|error| unreachable(in_words(&error)))?;
-    let request = codec::encode(admit).map_err(|error| failed(error.to_string()))?;
+    let request = codec::encode(admit).map_err(failed)?;
     let reply = call(
         &connection,
         Bytes::from(request),
@@ -274,7 +275,7 @@ async fn request_admission(
     )
     .await
     .map_err(|error| unreachable(in_words(&error)))?;
-    match codec::decode::<AdmitReply>(&reply).map_err(|error| failed(error.to_string()))? {
+    match codec::decode::<AdmitReply>(&reply).map_err(failed)? {
         AdmitReply::Admitted { managers } => Ok(managers),
         AdmitReply::Unreachable(why) => Err(LifecycleError::Unreachable(why)),
         AdmitReply::Refused(why) => Err(LifecycleError::Denied(why)),
@@ -282,7 +283,7 @@ async fn request_admission(
 }
 
 /// Checks the clock skew. `there` is the time at which the manager signed this node's certificate.
-fn compare_clocks(here: Timestamp, there: Timestamp) -> Result<(), String> {
+fn compare_clocks(here: Timestamp, there: Timestamp) -> anyhow::Result<()> {
     let here = here.whole_seconds();
     let there = there.whole_seconds();
     let (length, word) = if here > there {
@@ -293,7 +294,7 @@ fn compare_clocks(here: Timestamp, there: Timestamp) -> Result<(), String> {
     if length <= CLOCK_SKEW_MAX {
         return Ok(());
     }
-    Err(format!(
+    Err(anyhow!(
         "this host's clock is {length} {word} the manager's (local: {here}, manager: {there}). Certificates and \
          schedules depend on it: synchronize it, for example with chrony or systemd-timesyncd, and join again"
     ))
@@ -357,15 +358,15 @@ mod tests {
         let there: Timestamp = "2026-11-23T12:00:00Z".parse().unwrap();
         let told = |seconds| compare_clocks(there + Nanos::from_secs(seconds), there);
         for seconds in [0, 3_600, -3_600] {
-            assert_eq!(told(seconds), Ok(()), "{seconds}");
+            assert!(told(seconds).is_ok(), "{seconds}");
         }
-        let ahead = told(26 * 3_600).unwrap_err();
+        let ahead = told(26 * 3_600).unwrap_err().to_string();
         let both = "local: 2026-11-24T14:00:00Z, manager: 2026-11-23T12:00:00Z";
         assert!(
             ahead.contains("26h ahead of") && ahead.contains(both),
             "{ahead}"
         );
-        let behind = told(-7_200).unwrap_err();
+        let behind = told(-7_200).unwrap_err().to_string();
         assert!(behind.contains("2h behind the manager's"), "{behind}");
     }
 

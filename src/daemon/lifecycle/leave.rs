@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::bail;
 use swarmr_control::daemon::LifecycleError;
 use swarmr_manager::peers::ask;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
@@ -43,12 +44,10 @@ impl Daemon {
                     "cannot notify any manager that this node is leaving: {why}. Use --force to leave anyway"
                 )));
             }
-            tracing::warn!(why, "left the cluster without notifying the managers");
+            tracing::warn!(%why, "left the cluster without notifying the managers");
         }
         self.retire(node).await;
-        self.disk
-            .clear_all()
-            .map_err(|error| failed(format!("{error:#}")))
+        self.disk.clear_all().map_err(failed)
     }
 
     /// Waits until a demoted node's manager has stopped. The node reports the worker role shortly
@@ -78,7 +77,7 @@ impl Daemon {
 
 /// Notifies the managers that this node is leaving. If this node is a manager, also waits until it
 /// has left the Raft group.
-async fn notify_managers(node: &Node) -> Result<(), String> {
+async fn notify_managers(node: &Node) -> anyhow::Result<()> {
     let managers = node.settings().managers;
     let deadline = Instant::now() + LEAVE_DEADLINE;
     if node.manager().is_some() && managers.len() < 2 {
@@ -101,7 +100,7 @@ async fn notify_managers(node: &Node) -> Result<(), String> {
             Ok(ControlResponse::Done) => {
                 while !group::is_out(node).await {
                     if Instant::now() >= deadline {
-                        return Err("this manager is still in the Raft group".to_owned());
+                        bail!("this manager is still in the Raft group");
                     }
                     tokio::time::sleep(group::POLL_INTERVAL).await;
                 }
@@ -116,7 +115,7 @@ async fn notify_managers(node: &Node) -> Result<(), String> {
             Err(error) => why = error.to_string(),
         }
     }
-    Err(why)
+    bail!(why)
 }
 
 /// Builds the warning for a manager that leaves without `--force`. `chosen` is set if managers are

@@ -9,6 +9,7 @@ mod restore;
 mod shutdown;
 mod unlock;
 
+use std::fmt::Display;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -121,7 +122,7 @@ impl Daemon {
         let cleared = self.disk.clear_all();
         cleared
             .and_then(|()| self.disk.raise_level(level))
-            .map_err(|error| failed(format!("{error:#}")))
+            .map_err(failed)
     }
 
     /// Clears the state directory after a failed attempt, so that the next start does not resume
@@ -218,6 +219,7 @@ fn invalid(error: AddressError) -> LifecycleError {
     LifecycleError::Invalid(error.to_string())
 }
 
-fn failed(why: impl Into<String>) -> LifecycleError {
-    LifecycleError::Failed(why.into())
+fn failed(why: impl Display) -> LifecycleError {
+    // The alternate form includes the causes of an `anyhow::Error`.
+    LifecycleError::Failed(format!("{why:#}"))
 }

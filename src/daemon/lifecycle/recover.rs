@@ -68,8 +68,7 @@ impl Daemon {
         Ok(node.id)
     }
 
-    async fn force_single_manager(&self, node: &Arc<Node>, previous: u64) -> Result<(), String> {
-        let message = |error: anyhow::Error| format!("{error:#}");
+    async fn force_single_manager(&self, node: &Arc<Node>, previous: u64) -> anyhow::Result<()> {
         let settings = node.settings();
         let addr = settings.advertise.to_string();
         let me = AddNode {
@@ -85,11 +84,9 @@ impl Daemon {
         let now = self.clock.now();
         // The other managers are dropped, so the cluster adopts the newest cluster version that
         // this manager supports.
-        self.disk
-            .raise_level(ClusterVersion::NEWEST)
-            .map_err(message)?;
-        self.disk.reencrypt().map_err(message)?;
-        let sealing = self.disk.keyring().sealing().map_err(message)?;
+        self.disk.raise_level(ClusterVersion::NEWEST)?;
+        self.disk.reencrypt()?;
+        let sealing = self.disk.keyring().sealing()?;
         let begun = tokio::task::spawn_blocking(move || {
             let left = Left::Log {
                 dir: &log,
@@ -97,19 +94,15 @@ impl Daemon {
             };
             force_new_cluster::begin(left, &into, sealing.as_ref(), me, now)
         });
-        let raft_id = begun
-            .await
-            .map_err(|error| error.to_string())?
-            .map_err(|error| error.to_string())?;
+        let raft_id = begun.await??;
         // From here on, a restart uses the new log.
-        node.update_settings(|settings| settings.raft_id = Some(raft_id))
-            .map_err(message)?;
-        node.start_manager(raft_id).await.map_err(message)?;
+        node.update_settings(|settings| settings.raft_id = Some(raft_id))?;
+        node.start_manager(raft_id).await?;
         let only = ManagerAddr {
             node: node.id,
             addr,
         };
-        node.set_managers(vec![only]).map_err(message)
+        node.set_managers(vec![only])
     }
 }
 

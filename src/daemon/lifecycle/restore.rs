@@ -61,11 +61,11 @@ impl Daemon {
             state: Box::new(request.state),
         };
         let sealing = self.disk.keyring().sealing();
-        let sealing = sealing.map_err(|error| failed(format!("{error:#}")))?;
+        let sealing = sealing.map_err(failed)?;
         let begun = tokio::task::spawn_blocking(move || {
             force_new_cluster::begin(left, &into, sealing.as_ref(), me, now)
         });
-        let begun = begun.await.map_err(|error| failed(error.to_string()))?;
+        let begun = begun.await.map_err(failed)?;
         let made = match begun {
             Ok(raft_id) => {
                 let settings = Settings {
@@ -75,7 +75,7 @@ impl Daemon {
                 self.start_cluster(endpoint, Arc::new(identity), settings, None)
                     .await
             }
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.into()),
         };
         match made {
             Ok(node) => {
@@ -124,12 +124,10 @@ fn manager_at(state: &State, addr: &str) -> Option<NodeId> {
 
 /// Issues a manager certificate from the backup's CA. Also returns the log index of the latest
 /// certificate change that it reflects.
-fn identity(cluster: &Cluster, node: NodeId) -> Result<(NodeIdentity, u64), String> {
-    let key = NodeKey::generate().map_err(|error| in_words(&error))?;
-    let csr = key.csr().map_err(|error| in_words(&error))?;
-    let issued = authority::issue(cluster, &csr, node, (Role::Manager, None), None)
-        .map_err(|error| error.to_string())?;
-    let identity = NodeIdentity::from_pem(&issued.chain_pem, key, &issued.roots_pem)
-        .map_err(|error| in_words(&error))?;
+fn identity(cluster: &Cluster, node: NodeId) -> anyhow::Result<(NodeIdentity, u64)> {
+    let key = NodeKey::generate()?;
+    let csr = key.csr()?;
+    let issued = authority::issue(cluster, &csr, node, (Role::Manager, None), None)?;
+    let identity = NodeIdentity::from_pem(&issued.chain_pem, key, &issued.roots_pem)?;
     Ok((identity, issued.since))
 }

@@ -8,6 +8,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use swarmr_manager::peers::ask;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use tokio::process::Command;
@@ -44,7 +45,7 @@ impl Daemon {
         tokio::select! {
             left = timeout(LIMIT, clear(&node)) => match left {
                 Ok(Ok(())) => tracing::info!("node drained"),
-                Ok(Err(why)) => tracing::warn!(why, "cannot drain this node; shutting down with tasks still running"),
+                Ok(Err(why)) => tracing::warn!(%why, "cannot drain this node; shutting down with tasks still running"),
                 Err(_) => tracing::warn!("timed out draining this node; shutting down with tasks still running"),
             },
             signal = socket::wait_for_signal() => signal?,
@@ -81,11 +82,11 @@ fn has_job(stdout: &[u8]) -> bool {
 }
 
 /// Waits until no task runs on this node. Fails if no manager can perform the drain.
-async fn clear(node: &Node) -> Result<(), String> {
+async fn clear(node: &Node) -> anyhow::Result<()> {
     transfer_leadership(node).await;
     loop {
         let asked = timeout(AGREED_WITHIN, tasks_left(node)).await;
-        let left = asked.unwrap_or_else(|_| Err("the managers are not responding".to_owned()))?;
+        let left = asked.unwrap_or_else(|_| Err(anyhow!("the managers are not responding")))?;
         if left == 0 {
             return Ok(());
         }
@@ -107,11 +108,11 @@ async fn transfer_leadership(node: &Node) {
 }
 
 /// Requests the drain, which is idempotent, and returns the number of tasks left on this node.
-async fn tasks_left(node: &Node) -> Result<u64, String> {
+async fn tasks_left(node: &Node) -> anyhow::Result<u64> {
     if let Some(manager) = node.manager() {
         return count(manager.answer(node.id, ControlRequest::ShutDown).await);
     }
-    let mut why = "no manager is known".to_owned();
+    let mut why = anyhow!("no manager is known");
     for manager in node.known_managers() {
         let asked = ask(
             &node.pool,
@@ -120,11 +121,7 @@ async fn tasks_left(node: &Node) -> Result<u64, String> {
             &ControlRequest::ShutDown,
             ANSWER_WITHIN,
         );
-        match asked
-            .await
-            .map_err(|error| error.to_string())
-            .and_then(count)
-        {
+        match asked.await.map_err(Into::into).and_then(count) {
             Ok(left) => return Ok(left),
             Err(error) => why = error,
         }
@@ -132,11 +129,11 @@ async fn tasks_left(node: &Node) -> Result<u64, String> {
     Err(why)
 }
 
-fn count(answer: ControlResponse) -> Result<u64, String> {
+fn count(answer: ControlResponse) -> anyhow::Result<u64> {
     match answer {
         ControlResponse::TasksLeft(left) => Ok(left),
-        ControlResponse::Refused(why) | ControlResponse::Unknown(why) => Err(why),
-        other => Err(format!("unexpected response from a manager: {other:?}")),
+        ControlResponse::Refused(why) | ControlResponse::Unknown(why) => Err(anyhow!(why)),
+        other => Err(anyhow!("unexpected response from a manager: {other:?}")),
     }
 }
 

@@ -36,9 +36,7 @@ impl Daemon {
             tokio::time::sleep(WRONG_KEY_PAUSE).await;
             return Err(LifecycleError::WrongKey);
         }
-        self.resume()
-            .await
-            .map_err(|error| failed(format!("{error:#}")))?;
+        self.resume().await.map_err(failed)?;
         self.locked.store(false, Ordering::Relaxed);
         Ok(())
     }
@@ -55,7 +53,7 @@ impl Daemon {
             ));
         }
         let subject = self.disk.subject();
-        let subject = subject.map_err(|error| failed(format!("{error:#}")))?;
+        let subject = subject.map_err(failed)?;
         if let Some(cluster) = subject.and_then(|it| it.cluster.parse().ok()) {
             self.engine.remove_everything(cluster).await;
         }

@@ -4,6 +4,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use anyhow::{anyhow, bail};
 use bytes::Bytes;
 use rand::seq::SliceRandom as _;
 use swarmr_io::clock::timestamp;
@@ -58,8 +59,8 @@ pub(crate) async fn renew(
     node: &Node,
     identity: &NodeIdentity,
     managers: &[ManagerAddr],
-) -> Result<(), String> {
-    let csr_pem = identity.key().csr().map_err(|error| in_words(&error))?;
+) -> anyhow::Result<()> {
+    let csr_pem = identity.key().csr()?;
     let is_invalid = identity.not_after() <= SystemTime::now() || is_premature(identity);
     let mut managers = managers.to_vec();
     // Spread the load when all nodes renew at once.
@@ -78,7 +79,7 @@ pub(crate) async fn renew(
         match renewed {
             Ok(renewed) => return adopt(node, identity, &renewed, &managers),
             Err(Refused::Everywhere(reason)) => {
-                return Err(format!("cannot renew the certificate: {reason}"));
+                bail!("cannot renew the certificate: {reason}");
             }
             Err(Refused::Here(reason)) => why = reason,
         }
@@ -99,7 +100,7 @@ pub(crate) async fn renew(
             Err(reason) => why = format!("{why}; {reason}"),
         }
     }
-    Err(format!("cannot renew the certificate: {why}"))
+    Err(anyhow!("cannot renew the certificate: {why}"))
 }
 
 /// Reports this node's certificate to the managers, with the reason if a due renewal keeps failing.
@@ -175,13 +176,13 @@ pub(crate) async fn renew_under_root(
     identity: &NodeIdentity,
     digest: [u8; 32],
     addr: &str,
-) -> Result<(), String> {
-    let csr_pem = identity.key().csr().map_err(|error| in_words(&error))?;
+) -> anyhow::Result<()> {
+    let csr_pem = identity.key().csr()?;
     let connection = node.endpoint.connect_pinned(addr, digest, RETURN, DEADLINE);
-    let connection = connection.await.map_err(|error| in_words(&error))?;
+    let connection = connection.await?;
     let renewed = request_by_key(node, &connection, &csr_pem).await;
     let renewed = renewed.map_err(|refused| match refused {
-        Refused::Here(why) | Refused::Everywhere(why) => why,
+        Refused::Here(why) | Refused::Everywhere(why) => anyhow!(why),
     })?;
     adopt(node, identity, &renewed, &node.known_managers())?;
     node.endpoint.end_untrusted();
@@ -224,22 +225,16 @@ fn adopt(
     identity: &NodeIdentity,
     renewed: &Renewed,
     managers: &[ManagerAddr],
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let identity = NodeIdentity::from_pem(
         &renewed.chain_pem,
         identity.key().clone(),
         &renewed.roots_pem,
-    )
-    .map_err(|error| in_words(&error))?;
-    node.disk
-        .save_identity(&identity)
-        .map_err(|error| format!("{error:#}"))?;
+    )?;
+    node.disk.save_identity(&identity)?;
     let before = node.role();
-    node.endpoint
-        .adopt(identity)
-        .map_err(|error| in_words(&error))?;
-    node.update_settings(|settings| settings.certificates_since = renewed.since)
-        .map_err(|error| format!("{error:#}"))?;
+    node.endpoint.adopt(identity)?;
+    node.update_settings(|settings| settings.certificates_since = renewed.since)?;
     if (before, node.role()) == (Role::Worker, Role::Manager) {
         // Drop pooled connections to the managers, because they still use the worker certificate.
         for manager in managers {

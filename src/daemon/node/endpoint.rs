@@ -1,6 +1,7 @@
 //! Routes and authorizes the incoming connections on a node's QUIC endpoint, and handles control
 //! requests.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -250,7 +251,7 @@ impl Node {
             }
             (_, ControlRequest::RemoveImage { image }) => {
                 let removed = self.agent.remove_image(&image).await;
-                done(removed.map_err(|error| error.to_string()))
+                done(removed)
             }
             (_, ControlRequest::PruneImages { dry_run }) => respond(
                 self.agent.prune_images(dry_run).await,
@@ -269,11 +270,11 @@ impl Node {
             }
             (_, ControlRequest::RemoveVolume { name }) => {
                 let removed = self.agent.remove_volume(&name).await;
-                done(removed.map_err(|error| error.to_string()))
+                done(removed)
             }
             (_, ControlRequest::VolumeDeletion(request)) => {
                 let handled = self.agent.volume_service().handle_deletion(request).await;
-                done(handled.map_err(|error| error.to_string()))
+                done(handled)
             }
             (_, ControlRequest::Missing { paths }) => {
                 ControlResponse::Missing(self.agent.missing_paths(paths).await)
@@ -293,7 +294,7 @@ impl Node {
                 if self.role() == Role::Manager =>
             {
                 if let Err(why) = self.prepare_level(level).await {
-                    return ControlResponse::Refused(why);
+                    return ControlResponse::Refused(format!("{why:#}"));
                 }
                 let started = self.start_manager(raft_id).await;
                 match started {
@@ -301,7 +302,7 @@ impl Node {
                     Ok(manager) if manager.raft_id() != raft_id => ControlResponse::Prepared {
                         raft_id: manager.raft_id(),
                     },
-                    started => done(started.map(drop).map_err(|error| format!("{error:#}"))),
+                    started => done(started.map(drop)),
                 }
             }
             (None, _) => ControlResponse::Refused("this node is not a manager".to_owned()),
@@ -318,10 +319,10 @@ fn access(protocol: &str) -> Access {
     }
 }
 
-fn done(result: Result<(), String>) -> ControlResponse {
+fn done(result: Result<(), impl Display>) -> ControlResponse {
     match result {
         Ok(()) => ControlResponse::Done,
-        Err(why) => ControlResponse::Refused(why),
+        Err(error) => ControlResponse::Refused(format!("{error:#}")),
     }
 }
 

@@ -115,17 +115,17 @@ impl Node {
     pub(crate) async fn prepare_level(
         self: &Arc<Self>,
         level: ClusterVersion,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         if level > ClusterVersion::NEWEST {
-            return Err(NotUnderstood(level).to_string());
+            return Err(NotUnderstood(level).into());
         }
         let node = self.clone();
         let preparing = self
             .tracker
             .spawn(async move { node.upgrade_disk(level).await });
         match preparing.await {
-            Ok(taken_up) => taken_up.map_err(|error| format!("{error:#}")),
-            Err(error) => Err(error.to_string()),
+            Ok(taken_up) => taken_up,
+            Err(error) => Err(error.into()),
         }
     }
 

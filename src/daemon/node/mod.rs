@@ -15,10 +15,11 @@ mod role;
 mod superseded;
 
 use crate::peers::loads::AgentUsage;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use parking_lot::Mutex;
 use swarmr_agent::Agent;
 use swarmr_agent::session::{self, SessionConfig};
 use swarmr_docker_api::EngineProxy;
@@ -242,15 +243,12 @@ impl Node {
     }
 
     pub(crate) fn settings(&self) -> Settings {
-        self.settings
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.settings.lock().clone()
     }
 
     /// Changes the persistent settings, on disk first.
     pub(crate) fn update_settings(&self, change: impl FnOnce(&mut Settings)) -> anyhow::Result<()> {
-        let mut settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut settings = self.settings.lock();
         let mut changed = settings.clone();
         change(&mut changed);
         if changed != *settings {
@@ -300,7 +298,7 @@ impl Node {
     /// Sets and saves the managers' addresses, for example after admission.
     pub(crate) fn set_managers(&self, managers: Vec<ManagerAddr>) -> anyhow::Result<()> {
         self.managers.send_replace(managers.clone());
-        let mut settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut settings = self.settings.lock();
         settings.managers = managers;
         self.disk.save_settings(&settings)
     }

@@ -4,6 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
+use anyhow::bail;
 use swarmr_spec::Role;
 use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{Assignment, ManagerAddr};
@@ -50,6 +51,7 @@ pub(crate) async fn follow(
                         wait
                     }
                     Err(error) => {
+                        let error = format!("{error:#}");
                         tracing::warn!(
                             error,
                             "cannot reconcile this node's role, certificate or cluster version; retrying"
@@ -83,10 +85,9 @@ async fn settle(
     managers: &[ManagerAddr],
     wanted: Option<&Assignment>,
     assigned: &watch::Receiver<Option<Arc<Assignment>>>,
-) -> Result<Duration, String> {
+) -> anyhow::Result<Duration> {
     if !managers.is_empty() {
-        node.update_settings(|settings| settings.managers = managers.to_vec())
-            .map_err(|error| format!("{error:#}"))?;
+        node.update_settings(|settings| settings.managers = managers.to_vec())?;
     }
     let level = wanted.map_or(ClusterVersion::FIRST, |wanted| wanted.level);
     // Managers of a later release may report a cluster version that this node does not support.
@@ -126,7 +127,7 @@ fn certificate_is_due(node: &Node, wanted: Option<&Assignment>) -> bool {
 async fn step_down(
     node: &Node,
     assigned: &watch::Receiver<Option<Arc<Assignment>>>,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let give_up = Instant::now() + LEAVE_GROUP;
     while !group::is_out(node).await {
         let wanted = assigned.borrow().as_ref().map(|assignment| assignment.role);
@@ -136,13 +137,11 @@ async fn step_down(
             return Ok(());
         }
         if Instant::now() >= give_up {
-            return Err("the demoted manager is still in the Raft group".to_owned());
+            bail!("the demoted manager is still in the Raft group");
         }
         tokio::time::sleep(group::POLL_INTERVAL).await;
     }
-    node.stop_manager()
-        .await
-        .map_err(|error| format!("{error:#}"))?;
+    node.stop_manager().await?;
     tracing::info!("this node is now a worker");
     Ok(())
 }

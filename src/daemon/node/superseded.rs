@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use anyhow::bail;
 use swarmr_manager::Manager;
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::ManagerAddr;
@@ -17,13 +18,11 @@ impl Node {
         from: NodeId,
         term: u64,
         managers: Vec<ManagerAddr>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         if let Some(manager) = manager {
             let ours = manager.store().status().term;
             if !is_later_era(term, ours) {
-                return Err(format!(
-                    "this manager is in term {ours}: term {term} is not from a later recovery"
-                ));
+                bail!("this manager is in term {ours}: term {term} is not from a later recovery");
             }
             tracing::warn!(
                 %from, term,
@@ -36,15 +35,12 @@ impl Node {
             let retiring = self
                 .tracker
                 .spawn(async move { node.retire_manager().await });
-            let retired = retiring.await.map_err(|error| error.to_string())?;
-            retired.map_err(|error| format!("{error:#}"))?;
+            let retired = retiring.await?;
+            retired?;
         } else if self.settings().raft_id.is_some() {
-            return Err(
-                "this node's manager is starting or stopping: retry the request".to_owned(),
-            );
+            bail!("this node's manager is starting or stopping: retry the request");
         }
         self.set_managers(managers)
-            .map_err(|error| format!("{error:#}"))
     }
 }
 

@@ -42,6 +42,10 @@ const MOVED: &[(&str, &str)] = &[
     ("swarmr::api", "swarmr_docker_api"),
     ("swarmr::api::alerts", "swarmr_control::status::alerts"),
     ("swarmr::api::backup", "swarmr_docker_api::handlers::backup"),
+    (
+        "swarmr::api::connections",
+        "swarmr_http_server::connections",
+    ),
     ("swarmr::api::connect", "swarmr_docker_api::engine::connect"),
     (
         "swarmr::api::containers::list",
@@ -60,8 +64,9 @@ const MOVED: &[(&str, &str)] = &[
         "swarmr_docker_api::handlers::metrics::listen",
     ),
     ("swarmr::api::proxy", "swarmr_docker_api::engine::proxy"),
-    ("swarmr::api::query", "swarmr_docker_api::http::query"),
+    ("swarmr::api::query", "swarmr_http_server::query"),
     ("swarmr::api::refusals", "swarmr_control::request::denials"),
+    ("swarmr::api::remote", "swarmr_http_server::tls"),
     ("swarmr::api::remote", "swarmr_docker_api::server::tls"),
     (
         "swarmr::api::services",
@@ -130,6 +135,12 @@ const MOVED: &[(&str, &str)] = &[
     ("swarmr::manager::machine", "swarmr_manager::state_machine"),
     ("swarmr::manager::twin", "swarmr_manager::clone_detection"),
     ("swarmr::page", "swarmr_ui"),
+    ("swarmr_docker_api::engine::hop", "swarmr_http_server::hop"),
+    ("swarmr_docker_api::http", "swarmr_http_server"),
+    (
+        "swarmr_docker_api::server::tls::listener",
+        "swarmr_http_server::tls",
+    ),
 ];
 
 /// Extends a filter with the current targets for each directive that names a target of an earlier
@@ -157,8 +168,12 @@ pub(super) fn translate(filter: &str) -> String {
 /// Returns the current targets of all code that `target` matched in an earlier release. A directive
 /// matches by prefix.
 fn current_targets(target: &str) -> impl Iterator<Item = String> {
-    // A bare log level or crate name still matches without translation.
-    let moved = if target.contains("::") { MOVED } else { &[] };
+    // A bare log level, and `swarmr`, which starts every target, match without translation.
+    let moved = if target.contains(['_', ':']) {
+        MOVED
+    } else {
+        &[]
+    };
     let below = moved
         .iter()
         .filter(move |(old, _)| old.starts_with(target))

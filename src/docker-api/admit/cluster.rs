@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use serde_json::Value;
 use swarmr_api_types::{SwarmInit, SwarmJoin};
 use swarmr_control::daemon::{InitRequest, JoinRequest};
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::network::Subnet;
 use swarmr_spec::remote::ClusterExtension;
 use swarmr_spec::validate::Problem;
 use swarmr_spec::{ClusterSpec, Nanos};
 
 use super::problem;
-use crate::http::error::ApiError;
 use crate::http::lenient::{decode, is_trivial, parse, read, shape};
 
 const HOUR: Nanos = Nanos::from_secs(3600);

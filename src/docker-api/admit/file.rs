@@ -2,13 +2,13 @@
 
 use base64::Engine as _;
 use serde_json::{Value, json};
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::config::Templating;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::validate::{template_warnings, validate_config, validate_secret};
 use swarmr_spec::{ConfigSpec, SecretSpec};
 
 use super::{refuse_own_object, unknown_field};
-use crate::http::error::ApiError;
 use crate::http::lenient::{decode, is_trivial, parse, shape};
 
 /// Decodes and validates a new config. Also returns warnings about probable mistakes.

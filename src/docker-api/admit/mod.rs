@@ -12,17 +12,17 @@ mod user;
 mod webhook;
 
 use serde_json::Value;
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::NodeSpec;
 use swarmr_spec::validate::{self, Problem};
 
-use crate::http::error::ApiError;
 use crate::http::lenient::{decode, is_trivial, parse};
 
 pub(crate) use cluster::{cluster, init, join};
 pub(crate) use file::{config, config_update, secret, secret_update};
 pub(crate) use network::{local_network, network};
 pub(crate) use registry::{registry, registry_name};
-pub(crate) use service::{decode_service, service, service_warnings, with_name};
+pub(crate) use service::{AdmittedService, decode_service, service, with_name};
 pub(crate) use user::{user, user_update, without_password};
 pub(crate) use webhook::webhook;
 

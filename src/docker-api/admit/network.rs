@@ -2,13 +2,12 @@
 
 use hyper::StatusCode;
 use swarmr_api_types::NetworkCreate;
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::NetworkSpec;
 use swarmr_spec::local_network::{AddressPool, LocalNetworkSpec};
 use swarmr_spec::network::{Ipam, IpamConfig};
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::validate::{validate_local_network, validate_network};
-
-use crate::http::error::ApiError;
 
 /// Validates an overlay network.
 pub(crate) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiError> {

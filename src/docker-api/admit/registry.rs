@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use swarmr_api_types::registry::RegistryLogin;
+use swarmr_http_server::error::ApiError;
 use swarmr_io::credential::{self, AuthConfig};
 use swarmr_spec::image;
 use swarmr_spec::secret::SecretPayload;
@@ -9,7 +10,6 @@ use swarmr_spec::validate::Problem;
 use swarmr_state::objects::registry::Credential;
 
 use super::problem;
-use crate::http::error::ApiError;
 use crate::http::lenient::{decode, parse};
 
 /// Aliases of `docker.io`.

@@ -3,66 +3,82 @@
 use serde_json::Value;
 use swarmr_control::admission::limits::check_service_spec;
 use swarmr_control::admission::service::normalise;
-use swarmr_spec::ServiceSpec;
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::validate::{Problem, allow_stored, validate, warnings};
+use swarmr_spec::{ServiceSpec, privileges};
 
 use super::{problem, unknown_field};
-use crate::http::error::ApiError;
-use crate::http::lenient::{decode, is_trivial, parse, shape};
+use crate::http::lenient::{decode, is_trivial, shape};
 
-/// Decodes a service spec into its stored form, except that network names are not resolved.
-/// `stored` is the spec that it replaces.
-pub(crate) fn service(value: Value, stored: Option<&ServiceSpec>) -> Result<ServiceSpec, ApiError> {
-    let (spec, mut problems) = decode_service(value)?;
+/// A service spec in its stored form, except that network names are not resolved.
+#[derive(Debug)]
+pub(crate) struct AdmittedService {
+    pub(crate) spec: ServiceSpec,
+    /// Probable mistakes in the request.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Decodes and validates a service spec. `stored` is the spec that it replaces.
+pub(crate) fn service(
+    mut sent: Value,
+    stored: Option<&ServiceSpec>,
+) -> Result<AdmittedService, ApiError> {
+    let mut unknown = shape::SERVICE.conform(&mut sent)?;
+    refuse_unbuilt_service(&sent)?;
+    let mut problems = read_mode(&mut sent);
+    let decoded: ServiceSpec = decode(sent.clone())?;
+    let mut spec = decoded.clone();
+    normalise(&mut spec);
     check_service_spec(&spec, stored)?;
     problems.extend(validate(&spec));
     if let Some(stored) = stored {
         allow_stored(&mut problems, stored);
     }
-    if problems.is_empty() {
-        Ok(spec)
-    } else {
-        Err(ApiError::invalid("service", problems))
+    if !problems.is_empty() {
+        return Err(ApiError::invalid("service", problems));
     }
+    unknown.extend(ignored_fields(sent, decoded));
+    let mistakes = warnings(&spec).into_iter().map(|it| it.to_string());
+    let warnings = mistakes
+        .chain(unknown.iter().map(|path| unknown_field(path)))
+        .collect();
+    Ok(AdmittedService { spec, warnings })
 }
 
-/// Decodes and normalizes a service spec without validating it. Also returns the problems of its mode.
-pub(crate) fn decode_service(mut value: Value) -> Result<(ServiceSpec, Vec<Problem>), ApiError> {
+/// Decodes and normalizes a service spec without validating it.
+pub(crate) fn decode_service(mut value: Value) -> Result<ServiceSpec, ApiError> {
     shape::SERVICE.conform(&mut value)?;
     refuse_unbuilt_service(&value)?;
-    let problems = read_mode(&mut value);
-    let mut spec: ServiceSpec = decode(value)?;
+    read_mode(&mut value);
+    let mut spec = decode(value)?;
     normalise(&mut spec);
-    Ok((spec, problems))
+    Ok(spec)
 }
 
-/// Returns warnings about probable mistakes in a body that [`service`] has accepted.
-pub(crate) fn service_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
-    let mut sent = parse(body)?;
-    let mut unknown = shape::SERVICE.conform(&mut sent)?;
-    read_mode(&mut sent);
-    let mut spec: ServiceSpec = decode(sent.clone())?;
-    spec.task_template.other.clear();
-    for container in spec.container_specs_mut() {
-        container.other.retain(|name, _| name == "Privileges");
+/// Returns the paths of the fields that were sent, and that have no effect on the `decoded` spec.
+fn ignored_fields(mut sent: Value, mut decoded: ServiceSpec) -> Vec<String> {
+    decoded.task_template.other.clear();
+    for container in decoded.container_specs_mut() {
+        container.other.retain(|name, _| name == privileges::KEY);
     }
-    let mut kept = serde_json::to_value(&spec).unwrap_or_default();
+    let kept = serde_json::to_value(&decoded).unwrap_or_default();
+    let mut ignored = Vec::new();
     // The other containers have Docker's types too, which ignore fields that they do not know.
-    for (index, container) in other_containers(&sent).enumerate() {
+    for (index, (sent, kept)) in other_containers(&sent)
+        .zip(other_containers(&kept))
+        .enumerate()
+    {
         for key in ["ContainerSpec", "Resources"] {
-            let kept = &kept["Swarmr"]["Containers"][index][key];
             let path = format!("Swarmr.Containers[{index}].{key}");
-            unknown.extend(shape::dropped(&container[key], kept, &path));
+            ignored.extend(shape::dropped(&sent[key], &kept[key], &path));
         }
     }
     // Unknown swarmr settings have already been rejected.
-    kept["Swarmr"] = sent["Swarmr"].take();
-    unknown.extend(shape::dropped(&sent, &kept, ""));
-    normalise(&mut spec);
-    let mistakes = warnings(&spec).into_iter().map(|it| it.to_string());
-    Ok(mistakes
-        .chain(unknown.iter().map(|path| unknown_field(path)))
-        .collect())
+    if let Some(fields) = sent.as_object_mut() {
+        fields.remove("Swarmr");
+    }
+    ignored.extend(shape::dropped(&sent, &kept, ""));
+    ignored
 }
 
 /// Adds a name to a parsed body that has none.

@@ -3,11 +3,11 @@
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarmr_api_types::user::{UserCreate, UserUpdate};
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::remote::validate_client_name;
 use swarmr_spec::validate::Problem;
 
 use super::problem;
-use crate::http::error::ApiError;
 use crate::http::lenient::{decode, parse};
 
 const PASSWORD: &str = "Password";

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use swarmr_api_types::webhook::WebhookCreate;
 use swarmr_control::events::changes::OURS;
+use swarmr_http_server::error::ApiError;
 use swarmr_io::http::Target;
 use swarmr_spec::remote::validate_client_name;
 use swarmr_spec::secret::SecretPayload;
@@ -12,7 +13,6 @@ use swarmr_spec::validate::Problem;
 use swarmr_state::objects::webhook::WebhookSpec;
 
 use super::problem;
-use crate::http::error::ApiError;
 use crate::http::lenient::{decode, parse};
 
 /// Prefix of signing secrets.

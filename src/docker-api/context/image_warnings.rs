@@ -4,9 +4,9 @@
 //! but it prints the warnings of a create or an update.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use swarmr_spec::{Digest, image};
 
 /// How long warnings are kept. The service write follows immediately, unless the client has given
@@ -28,7 +28,7 @@ impl PendingWarnings {
     /// Stores the warnings for `reference`, the image that the client will write into the spec.
     pub(crate) fn keep(&self, reference: &str, warnings: Vec<String>) {
         let image = key(reference);
-        let mut entries = self.lock();
+        let mut entries = self.0.lock();
         if warnings.is_empty() {
             entries.retain(|entry| entry.image != image);
             return;
@@ -46,15 +46,11 @@ impl PendingWarnings {
     /// Removes and returns the warnings of the latest tag resolution that resulted in this image.
     pub(crate) fn take(&self, reference: &str) -> Vec<String> {
         let image = key(reference);
-        let mut entries = self.lock();
+        let mut entries = self.0.lock();
         entries.retain(|entry| entry.at.elapsed() < LIFETIME);
         let position = entries.iter().rposition(|entry| entry.image == image);
         let entry = position.and_then(|position| entries.remove(position));
         entry.map(|entry| entry.warnings).unwrap_or_default()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

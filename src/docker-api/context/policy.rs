@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use swarmr_access::{Denied, Policy};
+use swarmr_http_server::error::ApiError;
 use swarmr_protocol::status::Unavailable;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::State;
 
 use super::Api;
-use crate::http::error::ApiError;
 
 /// The state of the whole cluster, against which a request about a container is authorized.
 pub(crate) struct PolicyState {

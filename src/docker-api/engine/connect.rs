@@ -7,6 +7,9 @@ use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use swarmr_api_types::uri::encode;
+use swarmr_http_server::error::{ApiError, engine_message};
+use swarmr_http_server::query::Query;
+use swarmr_http_server::upload::Upload;
 use swarmr_net::inside::Inside;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, split};
 use tokio::net::TcpStream;
@@ -16,9 +19,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Engine, empty, wants_upgrade};
 use crate::HandlerResult;
-use crate::http::error::{ApiError, engine_message};
-use crate::http::query::Query;
-use crate::http::upload::Upload;
 
 /// Limits concurrent forwarded connections on this node. More would use up the QUIC streams that a
 /// manager needs for its other requests.

@@ -3,7 +3,6 @@
 //! the containers of tasks.
 
 pub(crate) mod connect;
-pub(crate) mod hop;
 pub(crate) mod proxy;
 mod translate;
 mod transport;
@@ -20,28 +19,28 @@ use hyper::body::Incoming;
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::hop::{couple, end_to_end};
+use swarmr_http_server::query::ApiVersion;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::{self, BufferedRequest};
+use swarmr_http_server::upload::Upload;
 use swarmr_io::engine_address::EngineAddress;
+use swarmr_io::http1;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::hop::{couple, end_to_end};
-pub(crate) use self::hop::{empty, wants_upgrade};
 use swarmr_control::daemon::Control;
 use swarmr_control::status::name;
+pub(crate) use swarmr_http_server::hop::{empty, wants_upgrade};
 use swarmr_state::Node;
 
 use self::transport::{CONNECT_DEADLINE, Transport};
 use self::versions::{Endpoint, Gap};
 use crate::Body;
-use crate::http::error::ApiError;
-use crate::http::query::ApiVersion;
-use crate::http::reply;
-use crate::http::request::{self, BufferedRequest};
-use crate::http::upload::Upload;
 
 /// Maximum size of a buffered response. `/info` of a large engine is below one megabyte.
 const MAX_ANSWER_BYTES: usize = 64 << 20;
@@ -406,35 +405,11 @@ impl Engine {
         let stream = self.way.connect().await.inspect_err(|_| {
             self.versions.store(None);
         })?;
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake::<_, Body>(TokioIo::new(stream))
-                .await
-                .map_err(|error| self.unreachable(error))?;
-        let shutdown = self.shutdown.clone();
-        // This task drives the connection. It exits when the caller has read or dropped the
-        // response body.
-        self.tasks.spawn(async move {
-            tokio::select! {
-                ended = connection.with_upgrades() => {
-                    if let Err(error) = ended {
-                        tracing::debug!(%error, "engine connection closed");
-                    }
-                }
-                () = shutdown.cancelled() => {}
-            }
-        });
-        sender.send_request(request).await.map_err(|error| {
+        let sent = http1::send(stream, request, |connection| self.spawn(connection)).await;
+        sent.map(|(response, ())| response).map_err(|error| {
             self.versions.store(None);
             self.broken(error)
         })
-    }
-
-    fn unreachable(&self, reason: impl ToString) -> EngineError {
-        self.versions.store(None);
-        EngineError::Unreachable {
-            engine: self.way.to_string(),
-            reason: reason.to_string(),
-        }
     }
 
     pub(crate) fn slow(&self, limit: Duration) -> EngineError {

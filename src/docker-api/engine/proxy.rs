@@ -12,6 +12,10 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use serde_json::Value;
+use swarmr_http_server::error::{ApiError, engine_message};
+use swarmr_http_server::query::{Query, split_version};
+use swarmr_http_server::reply;
+use swarmr_http_server::upload::Upload;
 use swarmr_io::engine_address::EngineAddress;
 use swarmr_protocol::engine::EngineRequest;
 use swarmr_spec::ClusterId;
@@ -20,11 +24,7 @@ use tokio_util::task::TaskTracker;
 
 use super::usage::{self, UsageSource};
 use super::{Engine, connect};
-use crate::http::error::{ApiError, engine_message};
 use crate::http::filters::Filters;
-use crate::http::query::{Query, split_version};
-use crate::http::reply;
-use crate::http::upload::Upload;
 use crate::{Body, HandlerResult};
 
 /// Deadline for the request's headers. A manager opens a stream only when it has a request to send.

@@ -7,16 +7,17 @@ use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, Response, StatusCode};
 use serde_json::Value;
 use swarmr_api_types::uri::encode;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::{ApiVersion, Query};
+use swarmr_http_server::reply;
 use tokio::time::timeout;
 
 use super::versions::{
     Endpoint, Gap, complete_network, disk_usage, images, translate_body, translate_query,
 };
 use super::{Engine, Outgoing, empty};
-use crate::http::error::ApiError;
 use crate::http::json_path::{at, is_set};
-use crate::http::query::{ApiVersion, Query};
-use crate::http::{lenient, reply};
+use crate::http::lenient;
 use crate::{Body, HandlerResult};
 
 /// Deadline for the additional requests of a translation. An engine waits up to 10 s to resize an exec that has not
@@ -133,7 +134,7 @@ impl Engine {
         );
         match request.await? {
             (status, usage) if status.is_success() => Ok(usage),
-            (status, message) => Err(crate::http::error::engine_message(status, &message)),
+            (status, message) => Err(swarmr_http_server::error::engine_message(status, &message)),
         }
     }
 

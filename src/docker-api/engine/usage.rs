@@ -5,14 +5,14 @@ use std::fmt;
 
 use serde::de::DeserializeOwned;
 use swarmr_api_types::uri::encode;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::Query;
+use swarmr_http_server::reply;
 use swarmr_io::fetch::fetch;
 use swarmr_io::pipe::Pipe;
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, NodeLoad};
 
 use crate::HandlerResult;
-use crate::http::error::ApiError;
-use crate::http::query::Query;
-use crate::http::reply;
 
 /// Query parameter that holds the history request as JSON.
 const WANT: &str = "want";

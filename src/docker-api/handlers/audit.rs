@@ -3,16 +3,16 @@
 use hyper::StatusCode;
 use swarmr_api_types::audit::{AuditCheck, AuditRecord, operation as outcome};
 use swarmr_control::compute;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_http_server::{chunked, reply};
 use swarmr_state::Record;
 use swarmr_state::audit::file;
 use swarmr_state::audit::log::AuditLog;
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::instant::instant;
-use crate::http::request::BufferedRequest;
-use crate::http::{chunked, reply};
 
 /// Number of records returned by default.
 const USUAL_LIMIT: usize = 100;

@@ -11,6 +11,12 @@ use hyper::{Request, StatusCode};
 use swarmr_api_types::backup::{BACKUP_KEY_HEADER, Restored};
 use swarmr_control::compute;
 use swarmr_control::daemon::RestoreRequest;
+use swarmr_http_server::chunked::{self, ChunkSender};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::Query;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::{self, BufferedRequest};
+use swarmr_http_server::upload::Upload;
 use swarmr_io::pipe::ChannelReader;
 use swarmr_protocol::status::LocalNodeState;
 use swarmr_state::backup::{Backup, BackupError, BackupKey, BackupWriter, InvalidKey};
@@ -21,12 +27,6 @@ use tokio::time::timeout;
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::chunked::{self, ChunkSender};
-use crate::http::error::ApiError;
-use crate::http::query::Query;
-use crate::http::reply;
-use crate::http::request::{self, BufferedRequest};
-use crate::http::upload::Upload;
 
 /// Deadline for recording a backup in the state. It is short, so that it does not delay the backup.
 const NOTE_DEADLINE: Duration = Duration::from_secs(1);

@@ -5,6 +5,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use hyper::StatusCode;
 use swarmr_api_types::client::{ClientCreate, ClientCreated, render};
 use swarmr_api_types::host_of;
+use swarmr_api_types::route::filters;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_net::identity::Ca;
 use swarmr_protocol::status::{LocalNodeState, Unavailable};
 use swarmr_spec::remote::validate_client_name;
@@ -13,17 +17,14 @@ use swarmr_state::{Cluster, Op};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::BufferedRequest;
-use crate::http::{lenient, reply};
+use crate::http::lenient;
 
-pub(crate) const FILTERS: [&str; 2] = ["name", "role"];
 /// Maximum lifetime of a client certificate, the same as that of the cluster's root.
 const MAX_LIFETIME: Nanos = Nanos::from_secs(20 * 365 * 24 * 3600);
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+    let filters = Filters::parse(req.query.get("filters"), filters::CLIENTS)?;
     filters.check_words("role", &["viewer", "operator", "admin"])?;
     let state = api.read().await?;
     let clients = state.clients().filter(|client| {

@@ -4,6 +4,8 @@ use futures::StreamExt;
 use swarmr_api_types::doctor::NodeReport;
 use swarmr_control::status::conditions::with_host_names;
 use swarmr_control::status::name;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::status::LocalNodeState;
 use swarmr_spec::{NodeId, Role};
 use swarmr_state::Node;
@@ -11,8 +13,6 @@ use swarmr_state::objects::node::NodeState;
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 
 /// Number of nodes that are queried concurrently.
 const AT_ONCE: usize = 32;

@@ -5,19 +5,18 @@ use std::sync::Arc;
 use hyper::StatusCode;
 use serde::Serialize;
 use swarmr_api_types as wire;
+use swarmr_api_types::route::filters;
 use swarmr_api_types::{Created, Renewed};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_http_server::{chunked, reply};
 use swarmr_spec::file::FileId;
 use swarmr_spec::{ConfigId, ConfigSpec, SecretId, SecretSpec};
 use swarmr_state::{File, FileSpec, FindError, Op, State};
 
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::BufferedRequest;
-use crate::http::{chunked, reply};
 use crate::{HandlerResult, admit};
-
-pub(crate) const FILTERS: [&str; 4] = ["id", "label", "name", "names"];
 
 /// The differences between secrets and configs.
 pub(crate) trait FileResource:
@@ -41,7 +40,7 @@ pub(crate) trait FileResource:
 }
 
 pub(crate) async fn list<S: FileResource>(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+    let filters = Filters::parse(req.query.get("filters"), filters::FILES)?;
     let files = S::newest(&*api.read().await?);
     let render = move |file: Arc<File<S>>| fits(&file, &filters).then(|| S::shown(&file));
     chunked::list(files, render).await

@@ -10,6 +10,8 @@ use swarmr_api_types as wire;
 use swarmr_api_types::EngineVersion;
 use swarmr_api_types::namespace::NAMESPACE_HEADER;
 use swarmr_api_types::version::{Component, Platform};
+use swarmr_http_server::query::ApiVersion;
+use swarmr_http_server::reply;
 use swarmr_spec::ClusterSpec;
 use swarmr_spec::remote::ClusterExtension;
 use swarmr_spec::service::Labels;
@@ -17,8 +19,6 @@ use swarmr_spec::service::Labels;
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::engine::versions::request::docker_arch;
-use crate::http::query::ApiVersion;
-use crate::http::reply;
 
 /// Deadline for the engine's response, which `docker info` waits for. A busy engine is slow.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(5);

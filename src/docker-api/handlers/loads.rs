@@ -9,6 +9,10 @@ use swarmr_api_types::image::NodeError;
 use swarmr_api_types::load::{LoadReport, NodeUsage, ServiceUsage, TaskUsage, Traffic};
 use swarmr_control::compute;
 use swarmr_control::status::name;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::Query;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::load::{
     DETAILED_S, HistoryQuery, LoadHistory, Loads, REMEMBERED_S, STEPS_MAX, Subject, Usage, WINDOW_S,
 };
@@ -19,11 +23,7 @@ use swarmr_state::{Node, State, Task};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::instant::instant;
-use crate::http::query::Query;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 
 /// Number of nodes whose history is queried concurrently.
 const AT_ONCE: usize = 32;

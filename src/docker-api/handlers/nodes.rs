@@ -4,21 +4,20 @@ use std::sync::Arc;
 
 use hyper::StatusCode;
 use swarmr_api_types as wire;
+use swarmr_api_types::route::filters;
 use swarmr_api_types::trust::Roots;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_http_server::{chunked, reply};
 use swarmr_spec::{Autopilot, Nanos, Role, parse};
 use swarmr_state::{Named as _, Node, Op, State};
 
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::BufferedRequest;
-use crate::http::{chunked, reply};
 use crate::{HandlerResult, admit};
 
-pub(crate) const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
-
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let mut filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+    let mut filters = Filters::parse(req.query.get("filters"), filters::NODES)?;
     filters.read_enum("role", &["worker", "manager"])?;
     filters.read_enum("membership", &["accepted", "pending"])?;
     let state = api.read().await?;

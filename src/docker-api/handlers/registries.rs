@@ -2,19 +2,18 @@
 
 use hyper::StatusCode;
 use swarmr_api_types::registry::render;
+use swarmr_api_types::route::filters;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_state::Op;
 
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 use crate::{HandlerResult, admit};
 
-pub(crate) const FILTERS: [&str; 1] = ["name"];
-
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+    let filters = Filters::parse(req.query.get("filters"), filters::REGISTRIES)?;
     let state = api.read().await?;
     let registries = state
         .registries()

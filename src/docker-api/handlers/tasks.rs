@@ -5,27 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarmr_api_types as wire;
+use swarmr_api_types::route::filters;
 use swarmr_control::compute;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_http_server::{chunked, reply};
 use swarmr_state::{State, Task};
 
 use super::services::docker_wait;
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::BufferedRequest;
-use crate::http::{chunked, reply};
-
-pub(crate) const FILTERS: [&str; 8] = [
-    "_up-to-date",
-    "desired-state",
-    "id",
-    "label",
-    "name",
-    "node",
-    "runtime",
-    "service",
-];
 
 const TASK_STATES: [&str; 14] = [
     "running",
@@ -45,7 +35,7 @@ const TASK_STATES: [&str; 14] = [
 ];
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let mut filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+    let mut filters = Filters::parse(req.query.get("filters"), filters::TASKS)?;
     filters.read_enum("desired-state", &TASK_STATES)?;
     let state = api.read().await?;
     let mut tasks = candidates(&state, &filters)?;

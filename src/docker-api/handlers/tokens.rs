@@ -1,23 +1,24 @@
 //! Creates, lists and revokes join tokens in addition to Docker's two.
 
 use hyper::StatusCode;
+use swarmr_api_types::route::filters;
 use swarmr_api_types::token::{TokenCreate, render};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::{Nanos, Timestamp, TokenId};
 use swarmr_state::objects::token::JoinToken;
 use swarmr_state::{Op, State};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::BufferedRequest;
-use crate::http::{lenient, reply};
+use crate::http::lenient;
 
-pub(crate) const FILTERS: [&str; 2] = ["label", "role"];
 const MAX_LABEL_BYTES: usize = 200;
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+    let filters = Filters::parse(req.query.get("filters"), filters::TOKENS)?;
     filters.check_words("role", &["worker", "manager"])?;
     let state = api.read().await?;
     let now = api.control.cluster_time(&state);

@@ -4,9 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::service::Labels;
-
-use super::error::ApiError;
 
 /// The filters of one request. An object must match every key, with at least one of that key's
 /// values.

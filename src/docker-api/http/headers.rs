@@ -3,10 +3,9 @@
 use hyper::Request;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use swarmr_control::daemon::Control;
+use swarmr_http_server::query::ApiVersion;
 use swarmr_protocol::status::LocalNodeState;
 use swarmr_spec::Role;
-
-use super::query::ApiVersion;
 
 /// Identifies a request in all log lines that it causes, on every node.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-swarmr-request");

@@ -1,8 +1,7 @@
 //! Timestamps in query parameters.
 
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::Timestamp;
-
-use super::error::ApiError;
 
 /// Parses a `since` or `until` value: Unix time in seconds with an optional fraction, RFC 3339, or
 /// a duration before now, such as `10m`.

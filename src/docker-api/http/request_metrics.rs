@@ -1,18 +1,18 @@
 //! Request metrics of this node's API, by route.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyper::{Method, StatusCode};
+use parking_lot::{Mutex, MutexGuard};
+use swarmr_api_types::route::endpoint;
 use swarmr_api_types::uri::segments;
+use swarmr_http_server::query::split_version;
 use swarmr_metrics::table::{API_REQUEST, API_REQUESTS};
 use swarmr_metrics::{Histogram, Page};
 
-use super::query::split_version;
-
-/// A request's metric labels: its method and path pattern. They come from the table in
-/// `swarmr_access`, so that clients cannot create new label values.
+/// A request's metric labels: its method and path pattern. They come from the table of
+/// endpoints, so that clients cannot create new label values.
 pub(crate) type RequestLabels = (&'static str, &'static str);
 
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ pub(crate) fn request_labels(method: &Method, path: &str) -> RequestLabels {
     };
     let parts = segments(path);
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
-    let rule = swarmr_access::rule(method.as_str(), &parts);
+    let rule = endpoint::rule(method.as_str(), &parts);
     rule.map_or(OTHER, |(method, path, ..)| (*method, *path))
 }
 
@@ -55,7 +55,7 @@ impl Requests {
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<RequestLabels, RequestStats>> {
         // A panic cannot leave a counter inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,10 +5,10 @@ use hyper::Response;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use swarmr_api_types::route::Route;
 use swarmr_api_types::{AGE_HEADER, STALE_HEADER};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::status::Lag;
 
-use super::error::ApiError;
-use super::request::BufferedRequest;
 use crate::Body;
 
 /// Response header with the seconds since this manager was last in contact with the other managers.

@@ -4,11 +4,19 @@ use std::future::poll_fn;
 use std::pin::pin;
 
 use hyper::{Method, Request};
-use swarmr_access::{BodyCheck, Denied, is_namespace_aware};
+use swarmr_access::Denied;
+use swarmr_api_types::route::endpoint;
+use swarmr_api_types::route::endpoint::{BodyCheck, is_namespace_aware};
 use swarmr_api_types::route::{Route, methods_of, route};
 use swarmr_api_types::uri::segments;
 use swarmr_control::request::caller::Caller;
 use swarmr_control::{compute, status};
+use swarmr_http_server::connections::Slot;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::split_version;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_http_server::upload::Upload;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ConfigSpec, SecretSpec};
 
@@ -18,12 +26,7 @@ use crate::handlers::{
     audit, backup, clients, containers, doctor, events, files, images, info, loads, logs, metrics,
     networks, nodes, objects, registries, routes, swarm, tasks, tokens, users, volumes, webhooks,
 };
-use crate::http::connections::Slot;
-use crate::http::error::ApiError;
-use crate::http::query::split_version;
-use crate::http::request::BufferedRequest;
-use crate::http::upload::Upload;
-use crate::http::{reply, stale};
+use crate::http::stale;
 use crate::{HandlerResult, openapi};
 
 /// Size of a request body above which decoding it would delay other requests.
@@ -85,7 +88,7 @@ fn authorize_route(caller: &Caller, method: &Method, path: &str) -> Result<BodyC
     }
     let parts = segments(path);
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
-    let rule = swarmr_access::rule(method.as_str(), &parts);
+    let rule = endpoint::rule(method.as_str(), &parts);
     let (needs, look) = rule.map_or((ClientRole::Admin, BodyCheck::Nothing), |rule| {
         (rule.2, rule.3)
     });
@@ -203,7 +206,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::Operation(key) => audit::operation(api, &key).await,
         Route::Audit => audit::list(api, req).await,
         Route::AuditCheck => audit::check(api).await,
-        Route::OpenApi => openapi::answer(),
+        Route::OpenApi => reply::ok(&openapi::document()),
         Route::WebhookList => webhooks::list(api, req).await,
         Route::WebhookCreate => webhooks::create(api, req).await,
         Route::WebhookRemove(name) => webhooks::remove(api, &name).await,

@@ -7,14 +7,14 @@ use hyper::{Method, Request};
 use swarmr_api_types::route::{Route, route};
 use swarmr_api_types::{IDEMPOTENCY_KEY, OPERATION_HEADER};
 use swarmr_control::request::idempotency::IdempotentWrite;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::split_version;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::operation::MAX_KEY_BYTES;
 use swarmr_state::{Rejected, State};
 
 use super::replay::repeat;
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::query::split_version;
-use crate::http::request::BufferedRequest;
 use crate::{HandlerResult, admit};
 
 /// Creates the idempotency context for a request that changes the cluster. Returns `None` for any

@@ -20,6 +20,12 @@ use swarmr_control::daemon::Control;
 use swarmr_control::request::RequestContext;
 use swarmr_control::request::caller::Caller;
 use swarmr_control::request::traces::Traced;
+use swarmr_http_server::connections::IDLE_DEADLINE;
+use swarmr_http_server::connections::{Connections, Owner, Slot, limits};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::request::ACCEPT_PAUSE;
+use swarmr_http_server::upload::Upload;
+use swarmr_http_server::{InProcessClient, UiHandler};
 use swarmr_io::engine_address::EngineAddress;
 use swarmr_io::task_socket::TaskConnection;
 use swarmr_net::critical::SpawnCritical as _;
@@ -32,21 +38,14 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
 use self::tls::Peer;
-use self::ui::{InProcessClient, ListenerRequests, RequestOrigin, UiHandler};
+use self::ui::{ListenerRequests, RequestOrigin};
 use crate::Body;
 use crate::context::Api;
 use crate::engine::Engine;
 use crate::handlers::metrics;
-use crate::http::connections::{Connections, Owner, Slot, limits};
-use crate::http::error::ApiError;
 use crate::http::headers::{add_headers, request_id};
-use crate::http::request::ACCEPT_PAUSE;
-use crate::http::upload::Upload;
 
 pub(crate) use dispatch::dispatch;
-
-/// Idle timeout of a connection between requests.
-pub(crate) const IDLE_DEADLINE: Duration = Duration::from_secs(300);
 
 /// Serves the API on `listener` until `shutdown` is cancelled, then gives in-flight requests a few
 /// seconds to finish. All background tasks that it spawned have exited when it returns.
@@ -103,7 +102,7 @@ pub fn start(
     tasks.spawn_critical(tls::follow(api.clone(), tasks.clone()));
     tasks.spawn_critical(ui::listen(api.clone(), rings, tasks.clone()));
     tasks.spawn_critical(answer_tasks(api.clone(), from_tasks, tasks.clone()));
-    let client = InProcessClient::new(Server::clone(&api));
+    let client = api.in_process_client();
     (client, accept(api, listener, tasks))
 }
 
@@ -162,7 +161,7 @@ async fn answer_tasks(
 
 /// The context of the listeners and the dispatcher: the handlers' `Api`, plus the web UI.
 #[derive(Debug, Clone)]
-pub struct Server {
+pub(crate) struct Server {
     api: Api,
     pub front: Arc<dyn UiHandler>,
     pub(crate) doorbell: ListenerRequests,

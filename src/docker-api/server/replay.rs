@@ -8,14 +8,14 @@ use serde::Serialize;
 use swarmr_api_types::route::Route;
 use swarmr_api_types::route::object::ObjectAction;
 use swarmr_api_types::{Created, NetworkCreated, ServiceUpdated};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
 use swarmr_spec::{ConfigSpec, RequestId, SecretSpec};
 use swarmr_state::{Record, State};
 
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::{files, networks, services, tokens};
-use crate::http::error::ApiError;
-use crate::http::reply;
 
 /// `whole` is the state of the whole cluster, which has the audit log.
 pub(crate) fn repeat(

@@ -3,21 +3,17 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::SocketAddr;
-use std::pin::pin;
 
-use hyper::client::conn::http1;
 use hyper::header::{ACCEPT, CONNECTION, HOST, HeaderValue, LOCATION, USER_AGENT};
 use hyper::http::response::Parts;
 use hyper::{Request, Uri};
-use hyper_util::rt::TokioIo;
+use tokio_util::task::AbortOnDropHandle;
 
+use crate::http1;
 use crate::pipe::Pipe;
 use crate::unverified_tls;
 
 const REDIRECTS_MAX: usize = 10;
-/// Maximum size of a response's head. The body is not read.
-const HEAD_BYTES_MAX: usize = 64 << 10;
-
 /// The resource that a check requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Location {
@@ -104,14 +100,7 @@ async fn get(
         let host = location.address.ip().to_string();
         stream = Box::new(unverified_tls::connect(stream, &host).await?);
     }
-    let (mut sender, connection) = http1::Builder::new()
-        .max_buf_size(HEAD_BYTES_MAX)
-        .handshake(TokioIo::new(stream))
-        .await?;
-    let mut response = pin!(sender.send_request(request));
-    let response = tokio::select! {
-        response = &mut response => response,
-        _ = connection => response.await,
-    };
-    Ok(response?.into_parts().0)
+    let spawn = |connection| AbortOnDropHandle::new(tokio::spawn(connection));
+    let (response, _connection) = http1::send(stream, request, spawn).await?;
+    Ok(response.into_parts().0)
 }

@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
-use swarmr_docker_api::listener::Owner;
+use swarmr_http_server::connections::Owner;
 use swarmr_kube_model::Status;
 use swarmr_spec::{ClientId, Timestamp};
 use swarmr_state::State;

@@ -3,6 +3,7 @@
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use swarmr_control::compute;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Status};
 use swarmr_spec::budget::Budget;
 use swarmr_state::State;
@@ -10,7 +11,7 @@ use swarmr_state::State;
 use super::write::Attempt;
 use super::{Answer, Call};
 use crate::error;
-use crate::object::{list_version, meta, set};
+use crate::object::{list_version, set};
 use crate::request::{DeleteOptions, ListOptions, Params};
 use crate::store::{self, Outcome, Plan, Transaction, is_current_version};
 
@@ -33,7 +34,7 @@ pub(super) async fn one(call: &Call<'_>, params: &mut Params) -> Result<Answer, 
         return Ok(call.answer(200, done.object).with_warnings(done.warnings));
     }
     let resource = call.resource;
-    let uid = meta(&done.object, "uid");
+    let uid = k8s::metadata(&done.object).uid();
     let mut details = json!({"name": call.path.name, "kind": resource.plural, "uid": uid});
     if !resource.group.is_empty() {
         set(&mut details, &["group"], resource.group.as_str().into());
@@ -56,7 +57,10 @@ pub(super) async fn collection(
     let resource = call.resource;
     let find = || swarmr_kube_view::list(state, resource, call.path.scope(), &list.filter);
     let objects = compute::run(find).await;
-    let names: Vec<String> = objects.iter().map(|it| meta(it, "name").into()).collect();
+    let names: Vec<String> = objects
+        .iter()
+        .map(|it| k8s::metadata(it).name().into())
+        .collect();
     let results = stream::iter(names)
         .map(|name| async move { remove(call, &name, options).await.map(|it| it.warnings) })
         .buffered(CONCURRENCY);
@@ -78,7 +82,13 @@ pub(super) async fn evict(call: &Call<'_>, params: &mut Params) -> Result<Answer
     let mut attempt = Attempt::default();
     let eviction = call.object(Kind::Eviction.resource(), &write, &mut attempt)?;
     let mut warnings = attempt.warnings;
-    let mut options = DeleteOptions::parse(eviction["deleteOptions"].clone(), params)?;
+    let mut options = DeleteOptions::parse(
+        k8s::Eviction::new(&eviction)
+            .delete_options()
+            .json()
+            .clone(),
+        params,
+    )?;
     options.is_dry_run |= write.is_dry_run;
     options.is_eviction = true;
     warnings.extend(remove(call, &call.path.name, &options).await?.warnings);
@@ -126,21 +136,25 @@ fn check_preconditions(
     options: &DeleteOptions,
 ) -> Result<(), Status> {
     let is_stale = |it: &u64| !is_current_version(call.api, state, call.resource, current, *it);
-    let why = if !options.uid.is_empty() && options.uid != meta(current, "uid") {
+    let why = if !options.uid.is_empty() && options.uid != k8s::metadata(current).uid() {
         format!(
             "the UID in the precondition ({}) does not match the UID in record ({}). The object \
              might have been deleted and then recreated",
             options.uid,
-            meta(current, "uid")
+            k8s::metadata(current).uid()
         )
     } else if let Some(version) = options.version.filter(is_stale) {
         format!(
             "the ResourceVersion in the precondition ({version}) does not match the \
              ResourceVersion in record ({}). The object might have been modified",
-            meta(current, "resourceVersion")
+            k8s::metadata(current).resource_version()
         )
     } else {
         return Ok(());
     };
-    Err(Status::conflict(call.resource, meta(current, "name"), why))
+    Err(Status::conflict(
+        call.resource,
+        k8s::metadata(current).name(),
+        why,
+    ))
 }

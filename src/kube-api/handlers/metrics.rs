@@ -1,13 +1,13 @@
 //! `metrics.k8s.io`: the resource usage of nodes and pods.
 
 use swarmr_control::compute;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Status};
 use swarmr_kube_view::metrics;
 use swarmr_protocol::load::Loads;
 
 use super::{Answer, Call};
 use crate::error;
-use crate::object::meta;
 use crate::request::ListOptions;
 
 pub(super) async fn loads(call: &Call<'_>) -> Result<Loads, Status> {
@@ -27,7 +27,7 @@ pub(super) async fn read(call: &Call<'_>, list: Option<ListOptions>) -> Result<A
     .await;
     let Some(options) = list else {
         let mut all = objects.into_iter();
-        let object = all.find(|it| meta(it, "name") == call.path.name);
+        let object = all.find(|it| k8s::metadata(it).name() == call.path.name);
         return Ok(call.answer(200, object.ok_or_else(|| call.not_found())?));
     };
     if options.is_exact {

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::Value;
 use swarmr_control::request::RequestContext;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Resource, Status, decode};
 use swarmr_spec::budget::Budget;
 use swarmr_spec::{ClientId, Timestamp};
@@ -24,7 +25,6 @@ use swarmr_state::State;
 use crate::api::Api;
 use crate::auth::Identity;
 use crate::error;
-use crate::object::{meta, set, set_meta, text};
 use crate::request::{Format, ListOptions, Params, ResourcePath};
 use crate::store::Transaction;
 
@@ -141,8 +141,8 @@ impl Call<'_> {
     /// Fills in those that it lacks, except for the name.
     fn locate(&self, resource: &Resource, object: &mut Value) -> Result<(), Status> {
         check_type(resource, object)?;
-        let namespace = meta(object, "namespace");
-        let name = meta(object, "name");
+        let namespace = k8s::metadata(object).namespace();
+        let name = k8s::metadata(object).name();
         if self.resource.namespaced && !namespace.is_empty() && namespace != self.path.namespace {
             return Err(Status::bad_request(
                 "the namespace of the provided object does not match the namespace sent on the request",
@@ -154,7 +154,10 @@ impl Call<'_> {
                 self.path.name
             )));
         }
-        set_meta(object, "namespace", self.path.scope());
+        k8s::Object::edit(object)
+            .metadata()
+            .namespace()
+            .set(self.path.scope());
         Ok(())
     }
 }
@@ -167,14 +170,17 @@ fn check_type(resource: &Resource, object: &mut Value) -> Result<(), Status> {
         let why = format!("the request body must be an object of kind {kind}");
         return Err(Status::bad_request(why));
     }
-    let sent = [text(&object["kind"]), text(&object["apiVersion"])];
+    let sent = [
+        k8s::Object::new(object).kind(),
+        k8s::Object::new(object).api_version(),
+    ];
     if !["", kind].contains(&sent[0]) || !["", &version].contains(&sent[1]) {
         return Err(Status::bad_request(format!(
             "{} in version {:?} cannot be handled as a {kind} in version {version:?}",
             sent[0], sent[1]
         )));
     }
-    set(object, &["kind"], kind.as_str().into());
-    set(object, &["apiVersion"], version.into());
+    k8s::Object::edit(object).kind().set(kind.as_str());
+    k8s::Object::edit(object).api_version().set(version);
     Ok(())
 }

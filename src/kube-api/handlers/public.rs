@@ -2,7 +2,7 @@
 
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use swarmr_control::compute;
-use swarmr_docker_api::whole;
+use swarmr_http_server::whole;
 use swarmr_kube_model::{Registry, Status};
 
 use super::Answer;

@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 use swarmr_access::rbac::Attributes;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{FieldError, Kind, Status};
 use swarmr_state::objects::account_token::ISSUER;
 
 use super::write::Attempt;
 use super::{Answer, Call};
 use crate::auth::{Credentials, verify_token};
-use crate::object::{set, strings, text};
 use crate::request::Params;
 
 pub(super) const fn is_review(kind: Kind) -> bool {
@@ -27,19 +27,21 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
     let options = call.write_options(params, false)?;
     let mut attempt = Attempt::default();
     let mut review = call.object(call.resource, &options, &mut attempt)?;
-    let spec = &review["spec"];
+    let spec = k8s::Object::new(&review).spec();
     let identity = &call.identity;
     let status = match call.resource.kind {
         Kind::SelfSubjectReview => {
             json!({"userInfo": {"username": identity.name, "groups": identity.groups()}})
         }
-        Kind::SelfSubjectRulesReview => rules(call, text(&spec["namespace"]))?,
-        Kind::TokenReview => token(call, spec)?,
-        _ => access(call, spec)?,
+        Kind::SelfSubjectRulesReview => {
+            rules(call, k8s::SelfSubjectRulesReviewSpec::new(spec).namespace())?
+        }
+        Kind::TokenReview => token(call, k8s::TokenReviewSpec::new(spec))?,
+        _ => access(call, k8s::SubjectAccessReviewSpec::new(spec))?,
     };
-    set(&mut review, &["status"], status);
-    if review["metadata"].is_null() {
-        set(&mut review, &["metadata"], json!({}));
+    k8s::Object::edit(&mut review).status().set(status);
+    if !k8s::metadata(&review).is_set() {
+        k8s::Object::edit(&mut review).metadata().set(json!({}));
     }
     Ok(Answer::new(201, &review).with_warnings(attempt.warnings))
 }
@@ -54,25 +56,29 @@ fn rules(call: &Call<'_>, namespace: &str) -> Result<Value, Status> {
     })
 }
 
-fn access(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
+fn access(call: &Call<'_>, spec: k8s::SubjectAccessReviewSpec<'_>) -> Result<Value, Status> {
     let invalid = |field: &str, why: &str| {
-        let error = FieldError::invalid(format!("spec.{field}"), &spec[field], why);
+        let error = FieldError::invalid(format!("spec.{field}"), &spec.json()[field], why);
         Err(Status::invalid(call.resource, "", vec![error]))
     };
-    let resource = &spec["resourceAttributes"];
-    let path = &spec["nonResourceAttributes"];
-    if resource.is_null() == path.is_null() {
+    let resource = spec.resource_attributes();
+    let path = spec.non_resource_attributes();
+    if resource.is_set() == path.is_set() {
         let why = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
         return invalid("resourceAttributes", why);
     }
     let attributes = Attributes {
-        verb: text(&if path.is_null() { resource } else { path }["verb"]),
-        group: text(&resource["group"]),
-        resource: text(&resource["resource"]),
-        subresource: text(&resource["subresource"]),
-        namespace: text(&resource["namespace"]),
-        name: text(&resource["name"]),
-        path: text(&path["path"]),
+        verb: if path.is_set() {
+            path.verb()
+        } else {
+            resource.verb()
+        },
+        group: resource.group(),
+        resource: resource.resource(),
+        subresource: resource.subresource(),
+        namespace: resource.namespace(),
+        name: resource.name(),
+        path: path.path(),
     };
     if call.resource.namespaced && attributes.namespace != call.path.namespace {
         return invalid(
@@ -81,8 +87,8 @@ fn access(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
         );
     }
     let rbac = call.api.rbac(&call.state);
-    let user = text(&spec["user"]);
-    let groups = strings(&spec["groups"]);
+    let user = spec.user();
+    let groups = spec.groups().to_strings();
     let allowed = match call.resource.kind {
         Kind::SelfSubjectAccessReview => call.identity.allows(&rbac, &attributes),
         _ if user.is_empty() && groups.is_empty() => {
@@ -93,9 +99,9 @@ fn access(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
     Ok(json!({"allowed": allowed}))
 }
 
-fn token(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
+fn token(call: &Call<'_>, spec: k8s::TokenReviewSpec<'_>) -> Result<Value, Status> {
     let state = &call.state;
-    let text = text(&spec["token"]);
+    let text = spec.token();
     if text.is_empty() {
         let why = "token is required for TokenReview in authentication";
         return Err(Status::bad_request(why));
@@ -111,7 +117,7 @@ fn token(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
             audiences
         }
     };
-    let wanted = or_api(strings(&spec["audiences"]));
+    let wanted = or_api(spec.audiences().to_strings());
     let mut audiences = or_api(token.audiences.clone());
     audiences.retain(|it| wanted.contains(it));
     if audiences.is_empty() {

@@ -1,12 +1,13 @@
 //! The `scale` subresource.
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::patch::PatchType;
 use swarmr_kube_model::{FieldError, Kind, Resource, Status, managed};
 
 use super::{Answer, Call, write};
 use crate::error;
-use crate::object::{meta, set, set_meta};
+use crate::object::set;
 use crate::request::Params;
 
 pub(super) fn get(call: &Call<'_>) -> Result<Answer, Status> {
@@ -30,7 +31,7 @@ pub(super) async fn write(call: &Call<'_>, params: &mut Params) -> Result<Answer
             Some(kind) => call.patched(resource, kind, &before, &options, attempt),
         }?;
         call.check_version(state, &scale, &current)?;
-        let replicas = scale["spec"]["replicas"].as_i64();
+        let replicas = k8s::Scale::new(&scale).spec().replicas();
         if replicas.is_some_and(|it| it < 0) {
             let why = "must be greater than or equal to 0";
             let error = FieldError::invalid("spec.replicas", &json!(replicas), why);
@@ -41,7 +42,10 @@ pub(super) async fn write(call: &Call<'_>, params: &mut Params) -> Result<Answer
         let mut object = match kind {
             Some(PatchType::Apply) => {
                 let mut own = json!({"apiVersion": parent.api_version(), "kind": parent.kind_name});
-                set_meta(&mut own, "name", call.path.name.as_str());
+                k8s::Object::edit(&mut own)
+                    .metadata()
+                    .name()
+                    .set(call.path.name.as_str());
                 set(&mut own, &path, json!(replicas));
                 let before = Some(current.requested());
                 let manager = &update.manager;
@@ -50,14 +54,22 @@ pub(super) async fn write(call: &Call<'_>, params: &mut Params) -> Result<Answer
             _ => {
                 let mut object = current.requested().clone();
                 let replicas = replicas.unwrap_or_default();
-                if replicas != before["spec"]["replicas"].as_i64().unwrap_or_default() {
+                if replicas
+                    != k8s::Scale::new(&before)
+                        .spec()
+                        .replicas()
+                        .unwrap_or_default()
+                {
                     set(&mut object, &path, json!(replicas));
                     managed::record_scale(parent, &mut object, &update.manager);
                 }
                 object
             }
         };
-        set_meta(&mut object, "uid", meta(&scale, "uid"));
+        k8s::Object::edit(&mut object)
+            .metadata()
+            .uid()
+            .set(k8s::metadata(&scale).uid());
         update.replace(object, current)
     })
     .await?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hyper::body::Incoming;
 use hyper::{Method, Request};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Status};
 use swarmr_spec::kubernetes::Workload;
 use swarmr_state::{State, Task};
@@ -17,7 +18,6 @@ use crate::Response;
 use crate::api::Api;
 use crate::auth::Permit;
 use crate::error;
-use crate::object::{items, text};
 use crate::pods::{self, PodRequest, StreamGuard};
 
 /// How often a stream's token is checked for expiry while the state does not change.
@@ -143,11 +143,11 @@ fn endpoint(call: &Call<'_>, service: &str, port: &str) -> Result<(String, Strin
     };
     let view = get(Kind::Service)?;
     let endpoints = get(Kind::Endpoints)?;
-    let number = port.parse::<u64>().ok();
-    let mut ports = items(&view["spec"]["ports"]).iter();
+    let number = port.parse::<i64>().ok();
+    let mut ports = k8s::Service::new(&view).spec().ports();
     let wanted = ports.find(|it| match number {
-        Some(number) => it["port"] == number,
-        None => text(&it["name"]) == port,
+        Some(number) => it.port() == Some(number),
+        None => it.name() == port,
     });
     let wanted = wanted.ok_or_else(|| {
         error::service_unavailable(format!(
@@ -155,12 +155,13 @@ fn endpoint(call: &Call<'_>, service: &str, port: &str) -> Result<(String, Strin
         ))
     })?;
     let mut candidates = Vec::new();
-    for subset in items(&endpoints["subsets"]) {
-        let mut ports = items(&subset["ports"]).iter();
-        if let Some(target) = ports.find(|it| text(&it["name"]) == text(&wanted["name"])) {
-            let pods = items(&subset["addresses"]).iter();
-            let pods = pods.filter_map(|it| it["targetRef"]["name"].as_str());
-            candidates.extend(pods.map(|pod| (pod.to_owned(), target["port"].to_string())));
+    for subset in k8s::Endpoints::new(&endpoints).subsets() {
+        let mut ports = subset.ports();
+        if let Some(target) = ports.find(|it| it.name() == wanted.name()) {
+            let pods = subset.addresses();
+            let pods = pods.filter_map(|it| Some(it.target_ref().if_set()?.name()));
+            candidates
+                .extend(pods.map(|pod| (pod.to_owned(), target.port().unwrap_or(0).to_string())));
         }
     }
     match candidates.len() {

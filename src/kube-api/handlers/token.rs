@@ -1,6 +1,7 @@
 //! The `token` subresource of service accounts.
 
-use serde_json::{Value, json};
+use serde_json::json;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{FieldError, Kind, Status, time};
 use swarmr_spec::budget::Budget;
 use swarmr_spec::{Nanos, TaskId};
@@ -8,7 +9,6 @@ use swarmr_state::objects::account_token::{AccountToken, ISSUER};
 
 use super::{Answer, Call, check_type};
 use crate::error;
-use crate::object::{meta, set, strings, text};
 use crate::request::Params;
 
 const DEFAULT_SECONDS: i64 = 3600;
@@ -32,7 +32,8 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
     allowed.map_err(|why| Status::forbidden(call.resource, name, why))?;
 
     let invalid = |error| Status::invalid(resource, name, vec![error]);
-    let seconds = request["spec"]["expirationSeconds"].as_i64();
+    let spec = k8s::TokenRequest::new(&request).spec();
+    let seconds = spec.expiration_seconds();
     let seconds = seconds.unwrap_or(DEFAULT_SECONDS);
     if !(MIN_SECONDS..=MAX_SECONDS).contains(&seconds) {
         let why = if seconds < MIN_SECONDS {
@@ -49,20 +50,22 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
         ));
     }
     let seconds = seconds.min(LIFETIME_SECONDS_MAX);
-    let mut audiences = strings(&request["spec"]["audiences"]);
+    let mut audiences = spec.audiences().to_strings();
     if audiences.is_empty() {
         audiences.push(ISSUER.to_owned());
     }
     let now = call.context.control.now();
     let expires_at = now + Nanos::from_secs(seconds);
-    set(&mut request, &["spec", "audiences"], json!(audiences));
-    set(&mut request, &["spec", "expirationSeconds"], json!(seconds));
+    let task = bound_task(call, spec.bound_object_ref())?;
+    let mut response = k8s::TokenRequest::edit(&mut request);
+    response.spec().audiences().set(audiences.clone());
+    response.spec().expiration_seconds().set(seconds);
     let token = AccountToken {
         namespace: namespace.clone(),
         account: name.clone(),
-        task: bound_task(call, &request["spec"]["boundObjectRef"])?,
+        task,
         client: call.client,
-        account_uid: meta(&account, "uid").to_owned(),
+        account_uid: k8s::metadata(&account).uid().to_owned(),
         audiences,
         expires_at: Some(expires_at),
     };
@@ -79,23 +82,29 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
     let metadata =
         json!({"name": name, "namespace": namespace, "creationTimestamp": time::format(now)});
     let status = json!({"token": token, "expirationTimestamp": time::format(expires_at)});
-    set(&mut request, &["metadata"], metadata);
-    set(&mut request, &["status"], status);
+    response.metadata().set(metadata);
+    response.status().set(status);
     Ok(Answer::new(201, &request).with_warnings(warnings))
 }
 
 /// Returns the task of the pod with which the token is to expire.
-fn bound_task(call: &Call<'_>, reference: &Value) -> Result<Option<TaskId>, Status> {
-    if reference.is_null() {
+fn bound_task(
+    call: &Call<'_>,
+    reference: k8s::BoundObjectReference<'_>,
+) -> Result<Option<TaskId>, Status> {
+    if !reference.is_set() {
         return Ok(None);
     }
     let state = &call.state;
     let pods = Kind::Pod.resource();
-    let name = text(&reference["name"]);
-    let uid = text(&reference["uid"]);
-    if reference["kind"] != "Pod" {
-        let error =
-            FieldError::unsupported("spec.boundObjectRef.kind", &reference["kind"], &["Pod"]);
+    let name = reference.name();
+    let uid = reference.uid();
+    if reference.kind() != "Pod" {
+        let error = FieldError::unsupported(
+            "spec.boundObjectRef.kind",
+            &reference.kind().into(),
+            &["Pod"],
+        );
         let resource = Kind::TokenRequest.resource();
         return Err(Status::invalid(resource, &call.path.name, vec![error]));
     }

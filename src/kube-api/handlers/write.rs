@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use swarmr_control::compute;
 use swarmr_kube_model::decode::{self, Decoded};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::managed::{self, Manager};
 use swarmr_kube_model::patch::{self, PatchType};
 use swarmr_kube_model::{FieldError, Kind, Resource, Status};
@@ -10,7 +11,7 @@ use swarmr_spec::budget::Budget;
 use swarmr_state::State;
 
 use super::{Answer, Call};
-use crate::object::{meta, parse_version, set_meta, text};
+use crate::object::parse_version;
 use crate::request::{Params, WriteOptions};
 use crate::store::{Current, Outcome, Plan, Update, is_current_version};
 
@@ -47,15 +48,16 @@ pub(super) async fn update(call: &Call<'_>, params: &mut Params) -> Result<Answe
             call.check_creation(state, &mut object)?;
             return update.create(object);
         };
-        let sent = meta(&object, "uid");
-        let own = meta(&current.stored, "uid");
+        let sent = k8s::metadata(&object).uid();
+        let own = k8s::metadata(&current.stored).uid();
         if !sent.is_empty() && sent != own {
             let why = format!(
                 "Precondition failed: UID in precondition: {sent}, UID in object meta: {own}"
             );
             return Err(Status::conflict(call.resource, &call.path.name, why));
         }
-        if meta(&object, "resourceVersion").is_empty() && needs_version(call.resource.kind) {
+        if k8s::metadata(&object).resource_version().is_empty() && needs_version(call.resource.kind)
+        {
             let why = "must be specified for an update";
             let error = FieldError::invalid("metadata.resourceVersion", &json!(0), why);
             return Err(Status::invalid(call.resource, &call.path.name, vec![error]));
@@ -224,15 +226,18 @@ impl Call<'_> {
     ) -> Result<Value, Status> {
         let mut decoded = self.decode(&attempt.budget)?;
         let sent = &mut decoded.value;
-        let version = text(&sent["apiVersion"]);
-        let kind = text(&sent["kind"]);
+        let version = k8s::Object::new(sent).api_version();
+        let kind = k8s::Object::new(sent).kind();
         if version.is_empty() || kind.is_empty() {
             return Err(Status::bad_request(format!(
                 "invalid object type: {version}, Kind={kind}: an applied object needs apiVersion and kind"
             )));
         }
-        if sent["metadata"]["name"].is_null() {
-            set_meta(sent, "name", self.path.name.as_str());
+        if k8s::metadata(sent).name().is_empty() {
+            k8s::Object::edit(sent)
+                .metadata()
+                .name()
+                .set(self.path.name.as_str());
         }
         self.admit(resource, decoded, options, attempt)
     }
@@ -281,7 +286,7 @@ impl Call<'_> {
         sent: &Value,
         current: &Current,
     ) -> Result<(), Status> {
-        let version = parse_version(meta(sent, "resourceVersion"))?.filter(|it| *it != 0);
+        let version = parse_version(k8s::metadata(sent).resource_version())?.filter(|it| *it != 0);
         let is_current =
             |it| is_current_version(self.api, state, self.resource, &current.stored, it);
         if version.is_none_or(is_current) {
@@ -297,14 +302,17 @@ impl Call<'_> {
             return Err(self.not_found());
         }
         self.require("create", state)?;
-        let uid = meta(object, "uid");
+        let uid = k8s::metadata(object).uid();
         if !uid.is_empty() {
             let why = format!(
                 "uid mismatch: the provided object specified UID {uid}, and no existing object was found"
             );
             return Err(Status::conflict(self.resource, &self.path.name, why));
         }
-        set_meta(object, "resourceVersion", Value::Null);
+        k8s::Object::edit(object)
+            .metadata()
+            .resource_version()
+            .take();
         Ok(())
     }
 }

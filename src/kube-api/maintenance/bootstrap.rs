@@ -4,8 +4,10 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use serde_json::Value;
 use swarmr_control::request::WriteError;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Registry};
 use swarmr_spec::Timestamp;
 use swarmr_spec::kubernetes::uid;
@@ -16,7 +18,7 @@ use tokio::time::sleep;
 
 use super::{commit, pass};
 use crate::api::Api;
-use crate::object::{key_of, text};
+use crate::object::key_of;
 use crate::store::write_of;
 
 /// Two writes suffice unless another manager interferes.
@@ -33,7 +35,10 @@ fn objects() -> impl Iterator<Item = (Kind, Value)> {
     let roles = swarmr_access::rbac::initial_roles().into_iter();
     let roles = roles.filter_map(|role| {
         let registry = Registry::default();
-        let resource = registry.find_kind(text(&role["apiVersion"]), text(&role["kind"]))?;
+        let resource = registry.find_kind(
+            k8s::Object::new(&role).api_version(),
+            k8s::Object::new(&role).kind(),
+        )?;
         Some((resource.kind, role))
     });
     swarmr_kube_lower::initial_objects()
@@ -46,7 +51,7 @@ pub(super) fn has_objects(state: &State) -> bool {
 }
 
 /// Creates what is missing.
-pub(super) async fn run(api: &Api) -> Result<(), String> {
+pub(super) async fn run(api: &Api) -> anyhow::Result<()> {
     let mut failure = String::new();
     for _ in 0..ATTEMPTS {
         let state = api.local_state();
@@ -59,14 +64,14 @@ pub(super) async fn run(api: &Api) -> Result<(), String> {
                 failure = rejected.to_string();
                 sleep(RETRY_AFTER).await;
             }
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error.into()),
         }
     }
-    Err(failure)
+    Err(anyhow::Error::msg(failure))
 }
 
 /// The network and the namespaces come first, because the objects are in them.
-pub(crate) fn next_write(state: &State, now: Timestamp) -> Result<Option<DocumentWrite>, String> {
+pub(crate) fn next_write(state: &State, now: Timestamp) -> anyhow::Result<Option<DocumentWrite>> {
     let mut write = write_of(state, Vec::from_iter(token_key(state)));
     write.effects = swarmr_kube_lower::bootstrap(state, rand::random());
     if !write.changes.is_empty() || !write.effects.is_empty() {
@@ -80,7 +85,7 @@ pub(crate) fn next_write(state: &State, now: Timestamp) -> Result<Option<Documen
             continue;
         }
         let plan = pass::create(state, kind.resource(), object, now);
-        if let Some(own) = plan.map_err(|status| status.message)?.write {
+        if let Some(own) = plan.map_err(|status| anyhow!(status.message))?.write {
             write.changes.extend(own.changes);
             write.effects.extend(own.effects);
             write.guards.extend(own.guards);

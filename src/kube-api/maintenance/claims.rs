@@ -1,7 +1,8 @@
 //! PersistentVolumeClaims: those of StatefulSets' templates, and the removal of deleted ones' volumes.
 
-use swarmr_docker_api::delete_volume_copies;
+use swarmr_control::volumes::remove_copies;
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_kube_view::{RECLAIM_POLICY, is_retained};
 use swarmr_spec::Nanos;
 use swarmr_spec::kubernetes::claim_volume;
@@ -11,7 +12,7 @@ use swarmr_state::{Document, DocumentKey, DocumentWrite, Op, State};
 use super::commit;
 use super::pass::{self, Pass};
 use crate::api::Api;
-use crate::object::{has_finalizer, meta, remove_finalizer, set};
+use crate::object::{has_finalizer, remove_finalizer, set};
 use crate::store::{replacement, write_of};
 
 const PROTECTION: &str = "kubernetes.io/pvc-protection";
@@ -73,8 +74,8 @@ fn is_deletion_restored(state: &State, claim: &Document) -> bool {
     let key = DocumentKey::new(Kind::Namespace.key(), "", &claim.key.namespace);
     let namespace = state.document(&key).map(|it| &**it);
     namespace.into_iter().chain([claim]).any(|document| {
-        let requested = meta(&document.json(), "deletionTimestamp").parse();
-        requested.is_ok_and(|time| state.was_recovered_since(time))
+        let requested = k8s::metadata(&document.json()).deletion_timestamp();
+        requested.is_some_and(|time| state.was_recovered_since(time))
     })
 }
 
@@ -83,12 +84,14 @@ fn is_deletion_restored(state: &State, claim: &Document) -> bool {
 fn record_retention(pass: &mut Pass<'_>) {
     let state = pass.state;
     let mut classes = state.documents(Kind::StorageClass.key(), None);
-    if !classes.any(|class| class.json()["reclaimPolicy"] == "Retain") {
+    if !classes
+        .any(|class| k8s::StorageClass::new(&class.json()).reclaim_policy() == Some("Retain"))
+    {
         return;
     }
     for claim in state.documents(Kind::PersistentVolumeClaim.key(), None) {
         let object = claim.json();
-        let is_recorded = object["metadata"]["annotations"][RECLAIM_POLICY] == "Retain";
+        let is_recorded = k8s::metadata(&object).annotations().get(RECLAIM_POLICY) == "Retain";
         if !is_recorded && is_retained(state, &object) {
             let path = ["metadata", "annotations", RECLAIM_POLICY];
             pass.edit(claim, |it| set(it, &path, "Retain".into()));
@@ -121,7 +124,7 @@ pub(super) async fn remove_volume(api: &Api, claim: &Document) {
         let unchanged = Some(claim.content.clone());
         write.changes.push(replacement(claim, unchanged));
         commit(api, write).await.map_err(|it| it.to_string())?;
-        let deleted = delete_volume_copies(&api.context, &state, &volume, None).await;
+        let deleted = remove_copies(&api.context, &state, &volume, None, false).await;
         deleted.map_err(|it| it.to_string())
     };
     let Err(why) = removal.await else { return };

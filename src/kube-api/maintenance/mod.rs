@@ -36,7 +36,8 @@ const BATCH_BYTES: usize = 512 << 10;
 
 /// Creates the built-in objects, for which the requests of a listener wait.
 pub(crate) async fn prepare(api: Arc<Api>) {
-    while let Err(why) = bootstrap::run(&api).await {
+    while let Err(error) = bootstrap::run(&api).await {
+        let why = error.to_string();
         let failing = Bootstrap::Failing(why.clone());
         if api.bootstrap.send_replace(failing.clone()) != failing {
             tracing::warn!(why, "cannot create the built-in Kubernetes objects");

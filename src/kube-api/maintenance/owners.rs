@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_state::{Document, DocumentWrite, State};
 
 use super::pass::Pass;
-use crate::object::{has_finalizer, meta, owner_references, remove_finalizer, set_meta_list, text};
+use crate::object::{has_finalizer, remove_finalizer};
 use crate::request::Propagation;
 use crate::store::{self, FOREGROUND, ORPHAN, replacement};
 
@@ -33,9 +34,9 @@ pub(super) fn collect(pass: &mut Pass<'_>) {
             continue;
         }
         let object = document.json();
-        let references = owner_references(&object);
+        let references = k8s::metadata(&object).owner_references();
         let owners: Vec<Owner> = references
-            .iter()
+            .clone()
             .map(|it| owner(pass, document, it))
             .collect();
         let stays = owners.contains(&Owner::Present) || owners.contains(&Owner::Orphaning);
@@ -48,10 +49,15 @@ pub(super) fn collect(pass: &mut Pass<'_>) {
             let is_awaited = owners.contains(&Owner::Waiting) && has_dependents();
             pass.delete(document, is_awaited.then_some(Propagation::Foreground));
         } else if owners.iter().any(|it| *it != Owner::Present) {
-            let kept = references.iter().zip(owners);
+            let kept = references.zip(owners);
             let kept = kept.filter(|(_, owner)| *owner == Owner::Present);
-            let kept = kept.map(|(reference, _)| reference.clone()).collect();
-            pass.edit(document, |it| set_meta_list(it, "ownerReferences", kept));
+            let kept = Value::from_iter(kept.map(|(reference, _)| reference.json().clone()));
+            pass.edit(document, |it| {
+                k8s::Object::edit(it)
+                    .metadata()
+                    .owner_references()
+                    .set_unless_empty(kept)
+            });
         }
     }
 }
@@ -66,8 +72,8 @@ fn stored_owner<'a>(
     owner.filter(|it| it.key.namespace.is_empty() || it.key.namespace == dependent.key.namespace)
 }
 
-fn owner(pass: &Pass<'_>, dependent: &Document, reference: &Value) -> Owner {
-    let uid = text(&reference["uid"]);
+fn owner(pass: &Pass<'_>, dependent: &Document, reference: k8s::OwnerReference<'_>) -> Owner {
+    let uid = reference.uid();
     let namespace = &dependent.key.namespace;
     if let Some(owner) = stored_owner(pass.state, dependent, uid) {
         return match owner.content.deleting.then(|| owner.json()) {
@@ -77,14 +83,14 @@ fn owner(pass: &Pass<'_>, dependent: &Document, reference: &Value) -> Owner {
         };
     }
     // Pods, nodes and other computed objects have no documents.
-    let version = text(&reference["apiVersion"]);
-    let kind = text(&reference["kind"]);
+    let version = reference.api_version();
+    let kind = reference.kind();
     let resource = pass.registry.find_kind(version, kind);
     let Some(resource) = resource.filter(|it| !it.namespaced || !namespace.is_empty()) else {
         return Owner::Present;
     };
-    match swarmr_kube_view::get(pass.state, resource, namespace, text(&reference["name"])) {
-        Some(view) if meta(&view, "uid") == uid => Owner::Present,
+    match swarmr_kube_view::get(pass.state, resource, namespace, reference.name()) {
+        Some(view) if k8s::metadata(&view).uid() == uid => Owner::Present,
         _ => Owner::Gone,
     }
 }
@@ -119,8 +125,12 @@ pub(super) fn finalize(pass: &mut Pass<'_>) {
 }
 
 fn blocks(dependent: &Document, owner: &str) -> bool {
-    let is_blocking = |it: &Value| it["uid"] == owner && it["blockOwnerDeletion"] == true;
-    !dependent.content.deleting || owner_references(&dependent.json()).iter().any(is_blocking)
+    let is_blocking =
+        |it: k8s::OwnerReference<'_>| it.uid() == owner && it.block_owner_deletion() == Some(true);
+    !dependent.content.deleting
+        || k8s::metadata(&dependent.json())
+            .owner_references()
+            .any(is_blocking)
 }
 
 /// Removes a workload's service ahead of its document. Returns whether its tasks are gone.

@@ -7,7 +7,7 @@ use hyper::header::{CONNECTION, HOST, UPGRADE};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use swarmr_client::{Client, ClientError, Upgraded, target};
-use swarmr_docker_api::InProcessClient;
+use swarmr_http_server::InProcessClient;
 use swarmr_kube_model::Status;
 use swarmr_spec::TaskId;
 use tokio::time::timeout;

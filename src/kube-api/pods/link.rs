@@ -11,7 +11,7 @@ use hyper::header::{
 };
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
-use swarmr_docker_api::{InProcessClient, is_of_another_page, whole};
+use swarmr_http_server::{InProcessClient, is_of_another_page, whole};
 use swarmr_io::pipe::Duplex;
 use swarmr_io::websocket;
 use swarmr_kube_model::Status;

@@ -6,7 +6,9 @@ use hyper::body::{Frame, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Request, StatusCode};
 use serde_json::json;
-use swarmr_docker_api::{ContainerLog, ContainerLogQuery, Query, whole};
+use swarmr_http_server::logs::LogError;
+use swarmr_http_server::logs::{ContainerLog, ContainerLogQuery};
+use swarmr_http_server::{Query, whole};
 use swarmr_kube_model::{FieldError, Kind, Resource, Status, time};
 use swarmr_spec::Timestamp;
 
@@ -108,7 +110,7 @@ impl Options {
 fn text(
     entries: ContainerLog,
     options: &Options,
-) -> impl Stream<Item = Result<Bytes, String>> + Send + use<> {
+) -> impl Stream<Item = Result<Bytes, LogError>> + Send + use<> {
     let limit = options.limit_bytes.and_then(|it| usize::try_from(it).ok());
     let timestamps = options.timestamps;
     let start = (entries, limit.unwrap_or(usize::MAX), true);
@@ -117,7 +119,7 @@ fn text(
             return Ok(None);
         }
         let Some((at, mut text)) = entries.next().await.transpose()? else {
-            return Ok::<_, String>(None);
+            return Ok(None);
         };
         let ends_line = text.ends_with(b"\n");
         if timestamps && begins_line && !at.is_empty() {

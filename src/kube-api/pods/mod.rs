@@ -23,7 +23,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::Request;
 use hyper::body::Frame;
 use swarmr_control::request::RequestContext;
-use swarmr_docker_api::{Body, InProcessClient, Query};
+use swarmr_http_server::{Body, InProcessClient, Query};
 use swarmr_state::{State, Task};
 use tokio_util::sync::CancellationToken;
 

@@ -6,7 +6,7 @@ use hyper::Request;
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 use swarmr_client::{Client, ClientError, target};
-use swarmr_docker_api::Query;
+use swarmr_http_server::Query;
 use swarmr_kube_model::Status;
 use swarmr_state::objects::task::ContainerReport;
 use tokio::time::sleep;

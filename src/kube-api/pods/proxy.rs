@@ -5,14 +5,16 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use http_body_util::BodyStream;
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue, LOCATION, UPGRADE};
 use hyper::{Method, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
-use swarmr_docker_api::{end_to_end, whole};
+use swarmr_http_server::hop::end_to_end;
+use swarmr_http_server::whole;
+use swarmr_io::http1;
 use swarmr_io::pipe::{Pipe, couple};
 use swarmr_io::unverified_tls;
 use swarmr_kube_model::Status;
+use swarmr_kube_model::k8s;
 use swarmr_spec::extension::PortRef;
 use swarmr_spec::service::Protocol;
 use tokio::time::timeout;
@@ -70,17 +72,13 @@ pub(crate) async fn proxy(
         let secured = timeout(DEADLINE, unverified_tls::connect(stream, &host)).await;
         stream = Box::new(secured.map_err(unreachable)?.map_err(unreachable)?);
     }
-    let handshake = http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(unreachable)?;
-    // Its errors also reach the request or the body of the response.
-    let connection = async move { drop(connection.with_upgrades().await) };
-    guard.clone().spawn(&pod.docker, connection);
+    let spawn = |connection| guard.clone().spawn(&pod.docker, connection);
     let sent = timeout(
         DEADLINE,
-        sender.send_request(Request::from_parts(parts, body)),
+        http1::send(stream, Request::from_parts(parts, body), spawn),
     )
     .await;
-    let mut answer = sent.map_err(unreachable)?.map_err(unreachable)?;
+    let (mut answer, ()) = sent.map_err(unreachable)?.map_err(unreachable)?;
 
     let has_switched = answer.status() == StatusCode::SWITCHING_PROTOCOLS;
     if has_switched {
@@ -114,12 +112,9 @@ fn port_of(pod: &PodRequest, port: &str, is_tls: bool) -> Result<u16, Status> {
     if port.is_empty() {
         let template = spec.workload().map(|it| serde_json::from_str(&it.template));
         let template: serde_json::Value = template.and_then(Result::ok).unwrap_or_default();
-        let mut containers = template["spec"]["containers"]
-            .as_array()
-            .into_iter()
-            .flatten();
-        let declared = containers.find_map(|it| it["ports"][0]["containerPort"].as_u64());
-        let declared = declared.and_then(|it| u16::try_from(it).ok());
+        let containers = k8s::PodTemplateSpec::new(&template).spec().containers();
+        let declared = containers.flat_map(|it| it.ports()).next();
+        let declared = declared.and_then(|it| k8s::checked::<u16>(it.container_port()));
         let published = spec.ports().first().map(|it| it.target_port);
         return Ok(declared
             .or(published)

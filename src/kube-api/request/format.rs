@@ -1,11 +1,12 @@
 //! Content negotiation: whole objects, their metadata, or a table. Responses are always JSON.
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Resource, Status};
 use swarmr_spec::Timestamp;
 
 use super::Params;
-use crate::object::{from_storage, meta, set};
+use crate::object::{from_storage, set};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Representation {
@@ -78,7 +79,7 @@ impl Format {
             Representation::Object => from_storage(resource, object),
             Representation::Metadata => self.partial(object),
             Representation::Table(_) => {
-                let version = meta(&object, "resourceVersion").to_owned();
+                let version = k8s::metadata(&object).resource_version().to_owned();
                 self.list(resource, vec![object], &version, now)
             }
         }
@@ -119,9 +120,12 @@ impl Format {
         match self.representation {
             Representation::Object => object,
             Representation::Metadata => self.partial(object),
-            Representation::Table(_) => {
-                self.list(resource, Vec::new(), meta(&object, "resourceVersion"), now)
-            }
+            Representation::Table(_) => self.list(
+                resource,
+                Vec::new(),
+                k8s::metadata(&object).resource_version(),
+                now,
+            ),
         }
     }
 

@@ -1,12 +1,13 @@
 //! The options of lists, writes and deletions.
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::selector::Filter;
 use swarmr_kube_model::{FieldError, Kind, Resource, Status, prune};
 
 use super::Params;
 use crate::error::invalid_option;
-use crate::object::{parse_version, strings, text};
+use crate::object::parse_version;
 
 const MAX_MANAGER_BYTES: usize = 128;
 
@@ -233,13 +234,16 @@ impl DeleteOptions {
         {
             return Err(invalid(FieldError::forbidden(field, "unknown field")));
         }
-        if body[UNSAFE] == true || params.flag(UNSAFE)? == Some(true) {
+        let body = k8s::DeleteOptions::new(&body);
+        if body.ignore_store_read_error_with_cluster_breaking_potential() == Some(true)
+            || params.flag(UNSAFE)? == Some(true)
+        {
             return Err(invalid(FieldError::forbidden(UNSAFE, "is not supported")));
         }
         let policy = params.text("propagationPolicy");
-        let policy = body["propagationPolicy"].as_str().unwrap_or(&policy);
+        let policy = body.propagation_policy().unwrap_or(&policy);
         let orphans = params.flag("orphanDependents")?;
-        let propagation = match (policy, body["orphanDependents"].as_bool().or(orphans)) {
+        let propagation = match (policy, body.orphan_dependents().or(orphans)) {
             ("", None) => None,
             ("Background", None) | ("", Some(false)) => Some(Propagation::Background),
             ("Foreground", None) => Some(Propagation::Foreground),
@@ -255,14 +259,14 @@ impl DeleteOptions {
                 return Err(invalid(error));
             }
         };
-        let dry_run = [strings(&body["dryRun"]), params.all("dryRun")].concat();
+        let dry_run = [body.dry_run().to_strings(), params.all("dryRun")].concat();
         let grace_period_s = params.number("gracePeriodSeconds")?;
         Ok(Self {
             is_dry_run: is_dry_run(&dry_run).map_err(invalid)?,
             propagation,
-            grace_period_s: body["gracePeriodSeconds"].as_i64().or(grace_period_s),
-            uid: text(&body["preconditions"]["uid"]).to_owned(),
-            version: parse_version(text(&body["preconditions"]["resourceVersion"]))?,
+            grace_period_s: body.grace_period_seconds().or(grace_period_s),
+            uid: body.preconditions().uid().unwrap_or_default().to_owned(),
+            version: parse_version(body.preconditions().resource_version().unwrap_or_default())?,
             is_eviction: false,
         })
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarmr_docker_api::Query;
+use swarmr_http_server::Query;
 use swarmr_kube_model::Status;
 use swarmr_spec::parse;
 

@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WARNING};
 use serde_json::Value;
-use swarmr_docker_api::whole;
+use swarmr_http_server::whole;
 use swarmr_kube_model::Status;
 
 use crate::Response;

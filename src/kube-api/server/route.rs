@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use swarmr_docker_api::listener::identity_state;
+use swarmr_http_server::identity::identity_state;
 use swarmr_kube_model::{Kind, Registry, Resource, Status};
 use swarmr_state::State;
 

@@ -1,6 +1,7 @@
 //! The planning of a deletion: an object is removed at once, or marked until its finalizers are gone.
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::ROOT_CA;
 use swarmr_kube_model::{FieldError, Kind, Resource, Status, time};
 use swarmr_spec::Timestamp;
@@ -10,7 +11,7 @@ use swarmr_state::{DocumentKey, Op, State};
 use super::documents::{change, edit, removal, write_of};
 use super::{Outcome, Plan};
 use crate::error::invalid_option;
-use crate::object::{finalizers, is_deleting, key_of, meta, set_meta, set_meta_list};
+use crate::object::{finalizers, key_of};
 use crate::request::{DeleteOptions, Propagation};
 
 pub(crate) const FOREGROUND: &str = "foregroundDeletion";
@@ -32,7 +33,7 @@ pub(crate) fn delete(
     let document = state.document(&key);
     let is_namespace = resource.kind == Kind::Namespace;
     let (mut write, mut warnings) = removal(state, resource, &current)?;
-    if is_namespace && !is_deleting(&current) {
+    if is_namespace && !k8s::metadata(&current).is_deleting() {
         let checked = check_no_swarm_objects(state, &key.name, now);
         checked.map_err(|why| Status::forbidden(resource, &key.name, why))?;
     }
@@ -50,8 +51,11 @@ pub(crate) fn delete(
                 *force = options.grace_period_s == Some(0);
             }
         }
-        if resource.kind == Kind::Pod && !is_deleting(&current) {
-            set_meta(&mut current, "deletionTimestamp", time::format(now));
+        if resource.kind == Kind::Pod && !k8s::metadata(&current).is_deleting() {
+            k8s::Object::edit(&mut current)
+                .metadata()
+                .deletion_timestamp()
+                .set(time::format(now));
         }
         let is_built_in = matches!(
             (resource.kind, key.name.as_str()),
@@ -63,14 +67,29 @@ pub(crate) fn delete(
         if is_built_in && resource.kind == Kind::ServiceAccount && !is_terminating {
             // Kubernetes creates the account again. The new UID revokes the old account's tokens.
             let mut account = json!({"apiVersion": "v1", "kind": resource.kind_name});
-            set_meta(&mut account, "name", key.name.as_str());
-            set_meta(&mut account, "namespace", key.namespace.as_str());
-            set_meta(&mut account, "uid", uid(rand::random()));
-            set_meta(&mut account, "creationTimestamp", time::format(now));
+            k8s::Object::edit(&mut account)
+                .metadata()
+                .name()
+                .set(key.name.as_str());
+            k8s::Object::edit(&mut account)
+                .metadata()
+                .namespace()
+                .set(key.namespace.as_str());
+            k8s::Object::edit(&mut account)
+                .metadata()
+                .uid()
+                .set(uid(rand::random()));
+            k8s::Object::edit(&mut account)
+                .metadata()
+                .creation_timestamp()
+                .set(time::format(now));
             write.changes = vec![change(state, resource, &mut account, (Vec::new(), None))];
         } else if is_built_in {
             // kubectl waits until no object has the UID in the response, and this one keeps its UID.
-            set_meta(&mut current, "uid", uid(rand::random()));
+            k8s::Object::edit(&mut current)
+                .metadata()
+                .uid()
+                .set(uid(rand::random()));
             warnings.push(format!(
                 "every namespace has the {} {}, so it is only reset",
                 resource.kind_name, key.name
@@ -83,20 +102,32 @@ pub(crate) fn delete(
             ..Plan::unchanged(current)
         });
     }
-    if is_deleting(&current) && finalizers == self::finalizers(&current) {
+    if k8s::metadata(&current).is_deleting() && finalizers == self::finalizers(&current) {
         return Ok(Plan::unchanged(current));
     }
     let mark = |object: &mut Value| {
-        set_meta_list(object, "finalizers", finalizers.clone());
-        if is_deleting(object) {
+        k8s::Object::edit(object)
+            .metadata()
+            .finalizers()
+            .set_unless_empty(finalizers.clone());
+        if k8s::metadata(object).is_deleting() {
             return;
         }
-        set_meta(object, "deletionTimestamp", time::format(now));
+        k8s::Object::edit(object)
+            .metadata()
+            .deletion_timestamp()
+            .set(time::format(now));
         if !is_namespace {
-            set_meta(object, "deletionGracePeriodSeconds", 0);
+            k8s::Object::edit(object)
+                .metadata()
+                .deletion_grace_period_seconds()
+                .set(0);
         }
-        let generation = object["metadata"]["generation"].as_i64();
-        set_meta(object, "generation", generation.map(|it| it + 1));
+        let generation = k8s::metadata(object).generation();
+        k8s::Object::edit(object)
+            .metadata()
+            .generation()
+            .set_unless_empty(generation.map(|it| it + 1));
     };
     mark(&mut current);
     let marking = match document {
@@ -139,7 +170,7 @@ fn finalizers_for(
         return Err(invalid_option("DeleteOptions", &error));
     }
     if resource.kind == Kind::CustomResourceDefinition
-        && !is_deleting(current)
+        && !k8s::metadata(current).is_deleting()
         && !all.iter().any(|it| it == DEFINITION_CLEANUP)
     {
         all.push(DEFINITION_CLEANUP.to_owned());
@@ -153,13 +184,15 @@ fn grace_period_warning(
     pod: &Value,
     options: &DeleteOptions,
 ) -> Option<String> {
-    let own = pod["spec"]["terminationGracePeriodSeconds"].as_i64()?;
+    let own = k8s::Pod::new(pod)
+        .spec()
+        .termination_grace_period_seconds()?;
     let differs = options.grace_period_s.is_some_and(|it| it != own);
     (resource.kind == Kind::Pod && differs).then(|| {
         format!(
             "gracePeriodSeconds does not change how long the containers of pod {} may take to \
              stop: that is its terminationGracePeriodSeconds, {own}",
-            meta(pod, "name")
+            k8s::metadata(pod).name()
         )
     })
 }

@@ -2,12 +2,13 @@
 
 use serde_json::Value;
 use swarmr_kube_lower::Lowered;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Resource, Status};
 use swarmr_spec::ServiceId;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_state::{Document, DocumentChange, DocumentContent, DocumentWrite, State};
 
-use crate::object::{finalizers, is_deleting, key_of, meta, owner_references, set, set_meta, text};
+use crate::object::{finalizers, key_of};
 
 /// Returns a write of documents that has no effects.
 pub(crate) const fn write_of(state: &State, changes: Vec<DocumentChange>) -> DocumentWrite {
@@ -35,8 +36,10 @@ pub(super) fn change(
     object: &mut Value,
     (warnings, service): (Vec<String>, Option<ServiceId>),
 ) -> DocumentChange {
-    let version = object["metadata"]["resourceVersion"].clone();
-    set_meta(object, "resourceVersion", Value::Null);
+    let version = k8s::Object::edit(object)
+        .metadata()
+        .resource_version()
+        .take();
     let fields = object.as_object_mut();
     // A definition's status is computed when it is written.
     let is_computed =
@@ -44,20 +47,23 @@ pub(super) fn change(
     let computed = fields.filter(|_| is_computed);
     let status = computed.and_then(|it| it.remove("status"));
     let body = serde_json::to_vec(object).unwrap_or_default();
-    set_meta(object, "resourceVersion", version);
+    k8s::Object::edit(object)
+        .metadata()
+        .resource_version()
+        .set_unless_empty(version);
     if let Some(status) = status {
-        set(object, &["status"], status);
+        k8s::Object::edit(object).status().set(status);
     }
-    let owners = owner_references(object).iter();
+    let owners = k8s::metadata(object).owner_references();
     let key = key_of(resource, object);
     DocumentChange {
         version: state.document(&key).map(|it| it.meta.version),
         key,
         content: Some(DocumentContent {
-            uid: meta(object, "uid").to_owned(),
+            uid: k8s::metadata(object).uid().to_owned(),
             body: SecretPayload::new(body),
-            owners: owners.map(|it| text(&it["uid"]).to_owned()).collect(),
-            deleting: is_deleting(object),
+            owners: owners.map(|it| it.uid().to_owned()).collect(),
+            deleting: k8s::metadata(object).is_deleting(),
             warnings,
             service,
         }),
@@ -90,7 +96,9 @@ pub(crate) fn removal(
 /// Returns whether a deleted object has nothing left to wait for. A namespace also waits for its
 /// contents.
 pub(super) fn is_finalized(resource: &Resource, object: &Value) -> bool {
-    is_deleting(object) && finalizers(object).is_empty() && resource.kind != Kind::Namespace
+    k8s::metadata(object).is_deleting()
+        && finalizers(object).is_empty()
+        && resource.kind != Kind::Namespace
 }
 
 /// Returns the write that changes metadata of a document on which nothing native depends, such as

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarmr_control::request::{RequestContext, WriteError};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Resource, Status};
 use swarmr_state::{Command, DocumentKey, DocumentWrite, Op, Reply, State};
 use tokio::time::{Instant, sleep};
@@ -23,7 +24,7 @@ pub(crate) use self::update::{Current, Update};
 pub(crate) use self::versions::is_current_version;
 use crate::api::Api;
 use crate::error;
-use crate::object::{meta, object_version, set_meta};
+use crate::object::object_version;
 use crate::queues::Turn;
 
 /// How long a write is retried while it loses races.
@@ -65,8 +66,8 @@ impl Plan {
 
     /// Replaces the object with its view in `state`.
     fn read_back(&mut self, resource: &Resource, state: &State) {
-        let namespace = meta(&self.object, "namespace");
-        let name = meta(&self.object, "name");
+        let namespace = k8s::metadata(&self.object).namespace();
+        let name = k8s::metadata(&self.object).name();
         let view = swarmr_kube_view::get(state, resource, namespace, name);
         if let Some(view) = view.filter(|_| self.outcome != Outcome::Removed) {
             self.object = view;
@@ -118,8 +119,9 @@ impl Transaction<'_> {
                     return answer.map(|(_, planned)| planned);
                 }
             };
-            let failed =
-                |error| error::of_write(self.resource, meta(&planned.object, "name"), error);
+            let failed = |error| {
+                error::of_write(self.resource, k8s::metadata(&planned.object).name(), error)
+            };
             let rejected = match self.context.propose(op).await {
                 Ok(reply) => return Ok(self.committed(planned, &reply)),
                 Err(WriteError::Rejected(rejected)) => rejected,
@@ -158,7 +160,8 @@ impl Transaction<'_> {
         let Some(op) = write.map(operation) else {
             return Ok((None, planned));
         };
-        let failed = |error| error::of_write(self.resource, meta(&planned.object, "name"), error);
+        let failed =
+            |error| error::of_write(self.resource, k8s::metadata(&planned.object).name(), error);
         if let Some(implied) = implied {
             let authorized = self.context.authorize(&operation(implied));
             authorized.map_err(|error| failed(error.into()))?;
@@ -170,20 +173,22 @@ impl Transaction<'_> {
             return Ok((Some(op), planned));
         }
         let after = trial(self.context, state, op).map_err(failed)?;
-        let version = planned.object["metadata"]["resourceVersion"].clone();
+        let version = k8s::metadata(&planned.object).resource_version().to_owned();
         planned.read_back(self.resource, &after);
-        set_meta(&mut planned.object, "resourceVersion", version);
+        k8s::Object::edit(&mut planned.object)
+            .metadata()
+            .resource_version()
+            .set_unless_empty(version);
         Ok((None, planned))
     }
 
     fn committed(&self, mut planned: Plan, reply: &Reply) -> Plan {
         let mut state = self.api.local_state();
         if let Reply::Written { version } = *reply {
-            set_meta(
-                &mut planned.object,
-                "resourceVersion",
-                object_version(version),
-            );
+            k8s::Object::edit(&mut planned.object)
+                .metadata()
+                .resource_version()
+                .set_unless_empty(object_version(version));
             // Their views are their documents.
             if matches!(self.resource.kind, Kind::ConfigMap | Kind::Secret) {
                 return planned;

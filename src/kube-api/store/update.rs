@@ -1,6 +1,7 @@
 //! The steps from a client's object to a planned write, which all creations and updates share.
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::managed::{self, Manager};
 use swarmr_kube_model::{FieldError, Kind, Resource, Status, convert, time};
 use swarmr_spec::budget::{Budget, memory_of};
@@ -9,9 +10,7 @@ use swarmr_state::{DocumentKey, DocumentScope, DocumentWrite, State};
 
 use super::documents::{change, is_finalized, removal, write_of};
 use super::{Outcome, Plan};
-use crate::object::{
-    from_storage, is_deleting, key_of, meta, needs_conversion, owner_references, set, set_meta,
-};
+use crate::object::{from_storage, key_of, needs_conversion, set};
 
 /// The metadata that only the server writes.
 const SYSTEM_FIELDS: [&str; 7] = [
@@ -68,28 +67,34 @@ impl Update<'_> {
     pub(crate) fn create(&self, mut object: Value) -> Result<Plan, Status> {
         let state = self.state;
         let resource = self.resource;
-        if !meta(&object, "resourceVersion").is_empty() {
+        if !k8s::metadata(&object).resource_version().is_empty() {
             let why = "resourceVersion should not be set on objects to be created";
             return Err(Status::bad_request(why));
         }
         for field in SYSTEM_FIELDS {
-            set_meta(&mut object, field, Value::Null);
+            set(&mut object, &["metadata", field], Value::Null);
         }
         if self.has_own_status() {
-            set(&mut object, &["status"], Value::Null);
+            k8s::Object::edit(&mut object).status().take();
         }
         self.check_parents(&object)?;
         self.complete(&mut object, None)?;
         self.generate_name(&mut object);
-        set_meta(&mut object, "uid", uid(rand::random()));
+        k8s::Object::edit(&mut object)
+            .metadata()
+            .uid()
+            .set(uid(rand::random()));
         let now = time::format(self.manager.now);
-        set_meta(&mut object, "creationTimestamp", now);
+        k8s::Object::edit(&mut object)
+            .metadata()
+            .creation_timestamp()
+            .set(now);
         self.validate(&mut object, None)?;
-        let namespace = meta(&object, "namespace");
-        let name = meta(&object, "name");
+        let namespace = k8s::metadata(&object).namespace();
+        let name = k8s::metadata(&object).name();
         if let Some(existing) = swarmr_kube_view::get(state, resource, namespace, name) {
             let mut status = Status::already_exists(resource, name);
-            if is_deleting(&existing) {
+            if k8s::metadata(&existing).is_deleting() {
                 status.message.insert_str(0, "object is being deleted: ");
             }
             return Err(status);
@@ -110,19 +115,27 @@ impl Update<'_> {
         let state = self.state;
         let resource = self.resource;
         let before = current.requested();
-        let name = meta(before, "name");
-        let sent_uid = meta(&object, "uid");
-        if !sent_uid.is_empty() && sent_uid != meta(before, "uid") {
+        let name = k8s::metadata(before).name();
+        let sent_uid = k8s::metadata(&object).uid();
+        if !sent_uid.is_empty() && sent_uid != k8s::metadata(before).uid() {
             let error = FieldError::invalid("metadata.uid", &json!(sent_uid), "field is immutable");
             return Err(Status::invalid(resource, name, vec![error]));
         }
         if self.manager.subresource == "status" {
             object = self.with_only_status(&object, before)?;
         } else if self.has_own_status() {
-            set(&mut object, &["status"], before["status"].clone());
+            set(
+                &mut object,
+                &["status"],
+                k8s::Object::new(before).status().json().clone(),
+            );
         }
         for field in SYSTEM_FIELDS {
-            set_meta(&mut object, field, before["metadata"][field].clone());
+            set(
+                &mut object,
+                &["metadata", field],
+                k8s::metadata(before).json()[field].clone(),
+            );
         }
         self.complete(&mut object, Some(before))?;
         self.validate(&mut object, Some(before))?;
@@ -137,12 +150,15 @@ impl Update<'_> {
             });
         }
         // An owner that does not exist has the garbage collector delete the object.
-        let gains_owner = owner_references(&object)
-            .iter()
-            .any(|it| !owner_references(before).contains(it));
+        let gains_owner = k8s::metadata(&object).owner_references().any(|it| {
+            k8s::metadata(before)
+                .owner_references()
+                .all(|old| old != it)
+        });
         let implied = gains_owner.then(|| removal(state, resource, &current.stored));
         let implied = implied.transpose()?.map(|(write, _)| write);
-        let keeps_settings = is_scaling || object["spec"] == before["spec"];
+        let keeps_settings =
+            is_scaling || k8s::Object::new(&object).spec() == k8s::Object::new(before).spec();
         let mut plan = self.lower(object, Some(&current.stored))?;
         // A client that only scales or labels an object did not write the fields that it was warned about.
         if let Some(document) = document.filter(|_| keeps_settings) {
@@ -159,17 +175,28 @@ impl Update<'_> {
 
     fn with_only_status(&self, object: &Value, before: &Value) -> Result<Value, Status> {
         if self.resource.has_computed_status() {
-            if object["status"] == before["status"] {
+            if k8s::Object::new(object).status() == k8s::Object::new(before).status() {
                 return Ok(before.clone());
             }
             let why = "swarmr computes the status of this kind, so clients cannot write it";
             let errors = vec![FieldError::forbidden("status", why)];
-            return Err(Status::invalid(self.resource, meta(before, "name"), errors));
+            return Err(Status::invalid(
+                self.resource,
+                k8s::metadata(before).name(),
+                errors,
+            ));
         }
         let mut merged = before.clone();
-        set(&mut merged, &["status"], object["status"].clone());
-        let managed = object["metadata"]["managedFields"].clone();
-        set_meta(&mut merged, "managedFields", managed);
+        set(
+            &mut merged,
+            &["status"],
+            k8s::Object::new(object).status().json().clone(),
+        );
+        let managed = k8s::metadata(object).managed_fields().json().clone();
+        k8s::Object::edit(&mut merged)
+            .metadata()
+            .managed_fields()
+            .set_unless_empty(managed);
         Ok(merged)
     }
 
@@ -177,8 +204,8 @@ impl Update<'_> {
     fn check_parents(&self, object: &Value) -> Result<(), Status> {
         let state = self.state;
         let resource = self.resource;
-        let namespace = meta(object, "namespace");
-        let name = meta(object, "name");
+        let namespace = k8s::metadata(object).namespace();
+        let name = k8s::metadata(object).name();
         let is_deleting = |kind: Kind, name: &str| {
             let document = state.document(&DocumentKey::new(kind.key(), "", name));
             document.map(|it| it.content.deleting)
@@ -209,11 +236,11 @@ impl Update<'_> {
     }
 
     fn generate_name(&self, object: &mut Value) {
-        let prefix = meta(object, "generateName");
-        if prefix.is_empty() || !meta(object, "name").is_empty() {
+        let prefix = k8s::metadata(object).generate_name();
+        if prefix.is_empty() || !k8s::metadata(object).name().is_empty() {
             return;
         }
-        let namespace = meta(object, "namespace");
+        let namespace = k8s::metadata(object).namespace();
         let names = std::iter::repeat_with(|| {
             let letter = || SUFFIX_ALPHABET[rand::random_range(0..SUFFIX_ALPHABET.len())];
             let suffix = std::iter::repeat_with(letter).take(SUFFIX_LENGTH);
@@ -224,7 +251,7 @@ impl Update<'_> {
             let key = DocumentKey::new(self.resource.key(), namespace, name);
             self.state.document(&key).is_none()
         });
-        set_meta(object, "name", name);
+        k8s::Object::edit(object).metadata().name().set(name);
     }
 
     fn complete(&self, object: &mut Value, before: Option<&Value>) -> Result<(), Status> {
@@ -248,7 +275,11 @@ impl Update<'_> {
         if errors.is_empty() {
             Ok(())
         } else {
-            Err(Status::invalid(self.resource, meta(object, "name"), errors))
+            Err(Status::invalid(
+                self.resource,
+                k8s::metadata(object).name(),
+                errors,
+            ))
         }
     }
 

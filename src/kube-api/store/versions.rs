@@ -1,12 +1,13 @@
 //! The check of a client's `resourceVersion` against the object that it wants to change.
 
 use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Resource};
 use swarmr_state::State;
 
 use super::state_at;
 use crate::api::Api;
-use crate::object::{key_of, meta};
+use crate::object::key_of;
 
 /// The parts of an object that clients write, if it is computed from a native one.
 const WRITABLE: [&str; 4] = [
@@ -43,7 +44,7 @@ pub(crate) fn is_current_version(
     if document.is_some() && !is_shared {
         return true;
     }
-    let latest = meta(current, "resourceVersion").parse::<u64>();
+    let latest = k8s::metadata(current).resource_version().parse::<u64>();
     if latest.is_ok_and(|latest| version >= latest) {
         return true;
     }

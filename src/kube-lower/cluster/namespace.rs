@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use swarmr_kube_model::Status;
+use swarmr_kube_model::k8s;
 use swarmr_spec::namespace::{DEFAULT, NamespaceSpec};
 use swarmr_spec::validate::validate_namespace;
 use swarmr_state::Op;
@@ -25,8 +26,8 @@ pub(crate) fn write(
     spec.name.clone_from(&lowering.name);
     let before = Level::of(&spec.labels, "enforce");
     // Only the differences are applied, because the view omits labels that Kubernetes cannot have.
-    let shown = &view.unwrap_or(&Value::Null)["metadata"]["labels"];
-    for (key, value) in changes(shown, &object["metadata"]["labels"]) {
+    let shown = view.map(k8s::metadata).unwrap_or_default().labels();
+    for (key, value) in changes(shown.json(), k8s::metadata(object).labels().json()) {
         match value.filter(|_| key != KUBERNETES_NAME_LABEL) {
             Some(value) => spec.labels.insert(key.to_owned(), value.to_owned()),
             None => spec.labels.remove(key),
@@ -43,16 +44,9 @@ pub(crate) fn write(
 fn check_workloads(lowering: &mut Lowering<'_>, level: Level) -> Result<(), Status> {
     let name = lowering.name.clone();
     for workload in workload::all_in(lowering, &name) {
-        let running = workload
-            .service
-            .spec
-            .workload()
-            .map_or("", |it| &it.template);
-        let running = serde_json::from_str(running).unwrap_or_default();
-        let templates = [workload.template(), running];
-        let violation = templates
-            .iter()
-            .find_map(|it| level.violation(&it["metadata"], &it["spec"]));
+        let templates = [workload.template(), workload.running_template()];
+        let mut templates = templates.iter().map(k8s::PodTemplateSpec::new);
+        let violation = templates.find_map(|it| level.violation(it.metadata(), it.spec()));
         if let Some(violation) = violation {
             return Err(lowering.refused(
                 format!("metadata.labels[{LABEL_PREFIX}enforce]"),

@@ -2,12 +2,13 @@
 
 use serde_json::Value;
 use swarmr_kube_model::Status;
+use swarmr_kube_model::k8s;
 use swarmr_spec::taint::{LABEL_PREFIX, Taint};
 use swarmr_spec::validate::validate_node;
 use swarmr_spec::{Availability, NodeSpec};
 use swarmr_state::Op;
 
-use crate::json::{changes, items, text};
+use crate::json::changes;
 use crate::lowering::Lowering;
 use crate::pod::node_selection::is_computed_label;
 use crate::problems;
@@ -21,8 +22,13 @@ pub(crate) fn write(
     let (Some(node), Some(view)) = (lowering.state.kubernetes_node(&lowering.name), view) else {
         return Err(lowering.forbidden("nodes are added with swarmr join"));
     };
+    let view = k8s::Node::new(view);
+    let object = k8s::Node::new(object);
     let mut spec = node.spec.clone();
-    for (key, value) in changes(&view["metadata"]["labels"], &object["metadata"]["labels"]) {
+    for (key, value) in changes(
+        view.metadata().labels().json(),
+        object.metadata().labels().json(),
+    ) {
         let path = format!("metadata.labels[{key}]");
         if is_computed_label(key) {
             return Err(lowering.refused(
@@ -42,7 +48,7 @@ pub(crate) fn write(
         };
     }
     change_taints(&mut spec, &taints(view), &taints(object));
-    let is_cordoned = |node: &Value| node["spec"]["unschedulable"] == true;
+    let is_cordoned = |node: k8s::Node<'_>| node.spec().unschedulable();
     spec.availability = match (is_cordoned(view), is_cordoned(object), spec.availability) {
         (false, true, Availability::Active) => Availability::Pause,
         (true, false, _) => Availability::Active,
@@ -64,13 +70,13 @@ pub(crate) fn write(
     Ok(())
 }
 
-fn taints(node: &Value) -> Vec<Taint> {
-    let convert = |it: &Value| Taint {
-        key: text(&it["key"]).to_owned(),
-        value: text(&it["value"]).to_owned(),
-        effect: text(&it["effect"]).parse().unwrap_or_default(),
+fn taints(node: k8s::Node<'_>) -> Vec<Taint> {
+    let convert = |it: k8s::Taint<'_>| Taint {
+        key: it.key().to_owned(),
+        value: it.value().to_owned(),
+        effect: it.effect().parse().unwrap_or_default(),
     };
-    items(&node["spec"]["taints"]).iter().map(convert).collect()
+    node.spec().taints().map(convert).collect()
 }
 
 fn change_taints(spec: &mut NodeSpec, old: &[Taint], new: &[Taint]) {

@@ -2,12 +2,13 @@
 //! objects are checked when one is written.
 
 use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::quantity::Quantity;
 use swarmr_kube_model::{Kind, Status};
 use swarmr_spec::namespace::{Quota, QuotaResource};
 
 use super::namespace;
-use crate::json::{entries, items, name_of, text, whole};
+use crate::json::name_of;
 use crate::lowering::Lowering;
 use crate::pod::resources::nano_cpus;
 
@@ -84,14 +85,20 @@ impl<'a> Tracked<'a> {
 
 impl Measure {
     fn of(self, object: &Value) -> i64 {
-        let spec = &object["spec"];
+        let service = k8s::Service::new(object).spec();
         match self {
             Self::Count => 1,
-            Self::Storage => whole(&spec["resources"]["requests"]["storage"]).unwrap_or(0),
-            Self::LoadBalancers => (spec["type"] == "LoadBalancer").into(),
-            Self::NodePorts => items(&spec["ports"])
-                .iter()
-                .map(|it| i64::from(it["nodePort"].is_number()))
+            Self::Storage => {
+                let requests = k8s::PersistentVolumeClaim::new(object)
+                    .spec()
+                    .resources()
+                    .requests();
+                requests.get("storage").whole().unwrap_or(0)
+            }
+            Self::LoadBalancers => (service.type_() == "LoadBalancer").into(),
+            Self::NodePorts => service
+                .ports()
+                .map(|it| i64::from(it.node_port().is_some()))
                 .sum(),
         }
     }
@@ -117,7 +124,7 @@ pub(crate) fn admit(lowering: &mut Lowering<'_>, object: &Value) -> Result<(), S
     }
     for quota in lowering.stored_documents(Kind::ResourceQuota.key(), &namespace) {
         let quota = quota.json();
-        for (key, limit) in entries(&quota["spec"]["hard"]) {
+        for (key, limit) in k8s::ResourceQuota::new(&quota).spec().hard().iter() {
             let Tracked::Documents {
                 resource,
                 class,
@@ -130,7 +137,14 @@ pub(crate) fn admit(lowering: &mut Lowering<'_>, object: &Value) -> Result<(), S
                 continue;
             }
             let amount = |it: &Value| match class {
-                Some(class) if it["spec"]["storageClassName"] != class => 0,
+                Some(class)
+                    if k8s::PersistentVolumeClaim::new(it)
+                        .spec()
+                        .storage_class_name()
+                        != Some(class) =>
+                {
+                    0
+                }
                 _ => measure.of(it),
             };
             let more = amount(object) - stored.map_or(0, |it| amount(&it.json()));
@@ -147,13 +161,13 @@ pub(crate) fn admit(lowering: &mut Lowering<'_>, object: &Value) -> Result<(), S
                 }
             });
             let used = amounts.fold(0, i64::saturating_add);
-            if Some(used.saturating_add(more)) > whole(limit) {
+            if Some(used.saturating_add(more)) > limit.whole() {
                 return Err(lowering.forbidden(format!(
                     "exceeded quota: {}, requested: {key}={}, used: {key}={}, limited: {key}={}",
                     name_of(&quota),
                     measure.format(more),
                     measure.format(used),
-                    text(limit)
+                    limit.as_str()
                 )));
             }
         }
@@ -163,11 +177,13 @@ pub(crate) fn admit(lowering: &mut Lowering<'_>, object: &Value) -> Result<(), S
 
 /// Returns the lowest limit that any of the quotas puts on a resource, in its native unit.
 fn lowest(quotas: &[Value], resource: QuotaResource) -> Option<i64> {
-    let limits = quotas.iter().flat_map(|it| entries(&it["spec"]["hard"]));
+    let limits = quotas
+        .iter()
+        .flat_map(|it| k8s::ResourceQuota::new(it).spec().hard().iter());
     let limits = limits.filter(|(key, _)| Tracked::of(key) == Tracked::Native(resource));
     let is_cpu = matches!(resource, QuotaResource::Cpu | QuotaResource::LimitCpu);
     limits
-        .filter_map(|(_, it)| if is_cpu { nano_cpus(it) } else { whole(it) })
+        .filter_map(|(_, it)| if is_cpu { nano_cpus(it) } else { it.whole() })
         .min()
 }
 

@@ -1,19 +1,20 @@
 //! Admission of PersistentVolumeClaims. A claim's volume is created by its first pod.
 
-use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::PROVISIONER;
 use swarmr_kube_model::{Kind, Status};
 
 use super::limit_range;
-use crate::json::text;
 use crate::lowering::Lowering;
 
-pub(crate) fn admit_claim(lowering: &mut Lowering<'_>, claim: &Value) -> Result<(), Status> {
+pub(crate) fn admit_claim(
+    lowering: &mut Lowering<'_>,
+    claim: k8s::PersistentVolumeClaim<'_>,
+) -> Result<(), Status> {
     let stored = lowering.stored().map(|it| it.json());
-    if stored
-        .as_ref()
-        .is_none_or(|it| it["spec"]["resources"] != claim["spec"]["resources"])
-    {
+    if stored.as_ref().is_none_or(|it| {
+        k8s::PersistentVolumeClaim::new(it).spec().resources() != claim.spec().resources()
+    }) {
         limit_range::check_claim(lowering, claim)?;
     }
     match stored {
@@ -25,15 +26,15 @@ pub(crate) fn admit_claim(lowering: &mut Lowering<'_>, claim: &Value) -> Result<
 /// Refuses a class that promises storage that does not exist here, such as an encrypted cloud disk.
 pub(crate) fn check_class(
     lowering: &mut Lowering<'_>,
-    claim: &Value,
+    claim: k8s::PersistentVolumeClaim<'_>,
     path: &str,
 ) -> Result<(), Status> {
-    let Some(name) = claim["spec"]["storageClassName"].as_str() else {
+    let Some(name) = claim.spec().storage_class_name() else {
         return Ok(());
     };
-    match lowering.find(Kind::StorageClass, "", name) {
-        Some(class) if class["provisioner"] != PROVISIONER => {
-            let provisioner = text(&class["provisioner"]);
+    let class = lowering.find(Kind::StorageClass, "", name);
+    match class.as_ref().map(|it| k8s::StorageClass::new(it).provisioner()) {
+        Some(provisioner) if provisioner != PROVISIONER => {
             let why = format!("the provisioner {provisioner} of class {name} is not available; omit the class to use local storage");
             return Err(lowering.refused(path, why));
         }

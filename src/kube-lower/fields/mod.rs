@@ -8,12 +8,13 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+use crate::json::namespace_of;
 use serde_json::Value;
 use swarmr_kube_model::json::Path;
+use swarmr_kube_model::json::{entries, is_zero, items, lookup};
 use swarmr_kube_model::schema::{Schema, Shape};
 use swarmr_kube_model::{FieldError, Kind};
 
-use crate::json::{entries, is_zero, items, lookup, namespace_of};
 use rule::{Site, Type, Verdict};
 
 pub use manual::manual;

@@ -1,8 +1,8 @@
 //! The entries of the field table.
 
 use serde_json::Value;
-
-use crate::json::{entries, is_zero};
+use swarmr_kube_model::json::{entries, is_zero};
+use swarmr_kube_model::k8s::{FromJson as _, List};
 
 /// The treatment of all fields of one struct in Kubernetes' schemas.
 #[derive(Debug)]
@@ -60,6 +60,13 @@ pub(crate) struct Site<'a> {
     /// The value before the write.
     pub(crate) previous: &'a Value,
     pub(crate) namespace: &'a str,
+}
+
+impl<'a> Site<'a> {
+    /// Returns the items of the value, which is a list.
+    pub(crate) fn items<T>(&self) -> List<'a, T> {
+        List::from_json(self.value)
+    }
 }
 
 /// Fields of every object that are not settings. The server computes or ignores `status`.

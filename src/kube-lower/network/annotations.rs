@@ -2,11 +2,9 @@
 
 use std::net::IpAddr;
 
-use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_spec::Nanos;
 use swarmr_spec::routing::{BackendProtocol, HttpRoute};
-
-use crate::json::{entries, text};
 
 /// The prefixes under which the built-in proxy understands the settings of ingress-nginx.
 const PREFIXES: [&str; 2] = ["nginx.ingress.kubernetes.io/", "ingress.kubernetes.io/"];
@@ -55,10 +53,10 @@ pub(crate) fn treatment(key: &str, value: &str) -> Treatment {
 }
 
 /// Returns a route with the options that an Ingress's annotations set.
-pub(super) fn options(ingress: &Value) -> HttpRoute {
+pub(super) fn options(ingress: k8s::Ingress<'_>) -> HttpRoute {
     let mut route = HttpRoute::default();
-    for (key, value) in entries(&ingress["metadata"]["annotations"]) {
-        apply_one(key, text(value), &mut route);
+    for (key, value) in ingress.metadata().annotations().iter() {
+        apply_one(key, value, &mut route);
     }
     route
 }

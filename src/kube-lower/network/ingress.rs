@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::INGRESS_CONTROLLER;
 use swarmr_kube_model::{Kind, Status};
 
 use super::routes::Routes;
 use super::service::update_routes;
 use crate::fields;
-use crate::json::{name_of, text};
+use crate::json::name_of;
 use crate::lowering::Lowering;
 
 /// The class of the built-in proxy that every cluster has.
@@ -17,8 +18,11 @@ pub(crate) const CLASS: &str = "swarmr";
 pub(crate) const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
 
 fn class_name(ingress: &Value) -> &str {
-    let annotated = &ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"];
-    text(ingress["spec"].get("ingressClassName").unwrap_or(annotated))
+    k8s::Ingress::new(ingress).class_name().unwrap_or_default()
+}
+
+fn is_own_class(class: &Value) -> bool {
+    k8s::IngressClass::new(class).spec().controller() == INGRESS_CONTROLLER
 }
 
 /// Returns whether the built-in proxy serves an Ingress.
@@ -26,7 +30,7 @@ pub(crate) fn is_served(lowering: &mut Lowering<'_>, ingress: &Value) -> bool {
     match class_name(ingress) {
         "" => true,
         name => match lowering.find(Kind::IngressClass, "", name) {
-            Some(class) => class["spec"]["controller"] == INGRESS_CONTROLLER,
+            Some(class) => is_own_class(&class),
             None => name == CLASS,
         },
     }
@@ -40,9 +44,12 @@ pub(crate) fn default_class(lowering: &mut Lowering<'_>, ingress: &mut Value) {
     let mut classes = lowering.stored_documents(Kind::IngressClass.key(), "");
     classes.sort_by_key(|it| it.meta.created_at);
     let mut classes = classes.into_iter().map(|it| it.json());
-    let newest = classes.rfind(|it| it["metadata"]["annotations"][IS_DEFAULT] == "true");
-    if let Some(class) = newest.filter(|it| it["spec"]["controller"] != INGRESS_CONTROLLER) {
-        ingress["spec"]["ingressClassName"] = name_of(&class).into();
+    let newest = classes.rfind(|it| k8s::metadata(it).annotations().get(IS_DEFAULT) == "true");
+    if let Some(class) = newest.filter(|it| !is_own_class(it)) {
+        k8s::Ingress::edit(ingress)
+            .spec()
+            .ingress_class_name()
+            .set(name_of(&class));
     }
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_spec::kubernetes::load_balancer_name;
 use swarmr_spec::namespace::qualify;
 use swarmr_spec::selector::SelectorServiceSpec;
@@ -14,13 +15,14 @@ use swarmr_state::State;
 
 use super::service::{delete, owned, port_holder, put};
 use crate::Lowered;
-use crate::json::{is_zero, name_of, namespace_of};
+use crate::json::{name_of, namespace_of};
 use crate::lowering::Lowering;
 
 /// Returns the balancer that a Service needs besides its selector service `main`.
 fn balancer(service: &Value, main: &SelectorServiceSpec) -> Option<SelectorServiceSpec> {
-    let spec = &service["spec"];
-    if spec["type"] != "LoadBalancer" || !is_zero(&spec["loadBalancerClass"]) {
+    let spec = k8s::Service::new(service).spec();
+    if spec.type_() != "LoadBalancer" || !spec.load_balancer_class().unwrap_or_default().is_empty()
+    {
         return None;
     }
     let mut balancer = SelectorServiceSpec {

@@ -1,6 +1,8 @@
 //! Translation of NetworkPolicies.
 
 use serde_json::Value;
+use swarmr_kube_model::k8s::{self, checked};
+use swarmr_kube_model::selector::InvalidSelector;
 use swarmr_kube_model::{Status, selector};
 use swarmr_spec::namespace::{NAME_LABEL, qualify};
 use swarmr_spec::network_policy::{NetworkPolicySpec, PolicyPeer, PolicyPort, PolicyRule};
@@ -9,7 +11,7 @@ use swarmr_spec::validate::validate_network_policy;
 use swarmr_state::Op;
 
 use crate::cluster::namespace::KUBERNETES_NAME_LABEL;
-use crate::json::{is_deleting, items, port, port_ref, protocol, strings, text};
+use crate::json::{port_ref, protocol};
 use crate::lowering::Lowering;
 use crate::problems;
 
@@ -28,10 +30,11 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, policy: &Value) -> Result<(), S
         );
         return Err(lowering.refused("metadata.name", why));
     }
-    if existing.is_none() && is_deleting(policy) {
+    if existing.is_none() && k8s::metadata(policy).is_deleting() {
         return Ok(());
     }
-    let spec = lower(name, &policy["spec"]).map_err(|why| lowering.refused("spec", why))?;
+    let spec = lower(name, k8s::NetworkPolicy::new(policy).spec())
+        .map_err(|error| lowering.refused("spec", error.to_string()))?;
     let problems = validate_network_policy(&spec);
     if !problems.is_empty() {
         return Err(lowering.invalid(problems::by_prefix(&problems, &FIELDS)));
@@ -53,58 +56,58 @@ pub(crate) fn remove(lowering: &mut Lowering<'_>) {
     }
 }
 
-fn lower(name: String, spec: &Value) -> Result<NetworkPolicySpec, String> {
+fn lower(
+    name: String,
+    spec: k8s::NetworkPolicySpec<'_>,
+) -> Result<NetworkPolicySpec, InvalidSelector> {
     // The rules of a direction that `policyTypes` does not list have no effect.
-    let direction = |kind: &str, list: &str, peers: &str| {
-        let is_restricted = items(&spec["policyTypes"]).iter().any(|it| it == kind);
-        let rules = items(&spec[list]).iter().map(|it| rule(it, peers));
-        is_restricted
-            .then(|| rules.collect::<Result<Vec<_>, _>>())
-            .transpose()
-    };
+    let restricts = |direction: &str| spec.policy_types().any(|it| it == direction);
+    let ingress = spec.ingress().map(|it| rule(it.from(), it.ports()));
+    let egress = spec.egress().map(|it| rule(it.to(), it.ports()));
     Ok(NetworkPolicySpec {
         name,
-        selector: optional_selector(&spec["podSelector"])?.unwrap_or_default(),
-        ingress: direction("Ingress", "ingress", "from")?,
-        egress: direction("Egress", "egress", "to")?,
+        selector: selector::from_json(spec.pod_selector())?,
+        ingress: restricts("Ingress")
+            .then(|| ingress.collect())
+            .transpose()?,
+        egress: restricts("Egress").then(|| egress.collect()).transpose()?,
         kubernetes: true,
         ..NetworkPolicySpec::default()
     })
 }
 
-fn rule(rule: &Value, peers: &str) -> Result<PolicyRule, String> {
-    let ports = items(&rule["ports"]).iter().map(|it| PolicyPort {
-        protocol: protocol(it),
-        port: it.get("port").map(port_ref),
-        end_port: it.get("endPort").map(port),
+fn rule(
+    peers: k8s::List<'_, k8s::NetworkPolicyPeer<'_>>,
+    ports: k8s::List<'_, k8s::NetworkPolicyPort<'_>>,
+) -> Result<PolicyRule, InvalidSelector> {
+    let ports = ports.map(|it| PolicyPort {
+        protocol: protocol(it.protocol().unwrap_or_default()),
+        port: it.port().map(port_ref),
+        end_port: checked(it.end_port()),
         ..PolicyPort::default()
     });
     Ok(PolicyRule {
-        peers: items(&rule[peers])
-            .iter()
-            .map(peer)
-            .collect::<Result<_, _>>()?,
+        peers: peers.map(peer).collect::<Result<_, _>>()?,
         ports: ports.collect(),
         ..PolicyRule::default()
     })
 }
 
-fn peer(peer: &Value) -> Result<PolicyPeer, String> {
+fn peer(peer: k8s::NetworkPolicyPeer<'_>) -> Result<PolicyPeer, InvalidSelector> {
     Ok(PolicyPeer {
-        selector: optional_selector(&peer["podSelector"])?,
-        namespace_selector: optional_selector(&peer["namespaceSelector"])?
+        selector: optional_selector(peer.pod_selector())?,
+        namespace_selector: optional_selector(peer.namespace_selector())?
             .map(with_native_name_label),
-        cidr: peer.get("ipBlock").map(|it| text(&it["cidr"]).to_owned()),
-        except: strings(&peer["ipBlock"]["except"]),
+        cidr: peer.ip_block().if_set().map(|it| it.cidr().to_owned()),
+        except: peer.ip_block().except().to_strings(),
         ..PolicyPeer::default()
     })
 }
 
-fn optional_selector(value: &Value) -> Result<Option<LabelSelector>, String> {
-    value
-        .is_object()
-        .then(|| selector::from_json(value))
-        .transpose()
+fn optional_selector(
+    value: k8s::LabelSelector<'_>,
+) -> Result<Option<LabelSelector>, InvalidSelector> {
+    value.if_set().map(selector::from_json).transpose()
 }
 
 fn with_native_name_label(mut selector: LabelSelector) -> LabelSelector {

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::{FieldError, Kind};
+use swarmr_spec::extension::PortRef;
 use swarmr_spec::routing::{ANY_HOST, BackendProtocol, HttpRoute, RouteTls};
 use swarmr_spec::selector::{SelectorPort, SelectorServiceSpec};
 use swarmr_spec::validate::validate_selector_service;
 
 use super::{annotations, ingress};
-use crate::json::{items, name_of, port, text};
+use crate::json::{name_of, port};
 use crate::lowering::Lowering;
 use crate::problems;
 
@@ -18,8 +20,9 @@ struct Entry {
     ingress: String,
     /// The path of its field in the Ingress.
     field: String,
-    /// An `IngressServiceBackend`.
-    backend: Value,
+    service: String,
+    /// The Service's port, by number or by name.
+    port: PortRef,
     /// Its port is filled in from the Service.
     route: HttpRoute,
     /// The Ingress that had the same host and path first. Such an entry is not served.
@@ -38,7 +41,7 @@ impl Routes {
         ingresses.sort_by_key(is_written);
         let mut owners = BTreeMap::new();
         let mut entries = Vec::new();
-        for mut entry in ingresses.iter().flat_map(paths) {
+        for mut entry in ingresses.iter().map(k8s::Ingress::new).flat_map(paths) {
             let address = entry.route.address();
             entry.hidden_by = owners.get(&address).cloned();
             owners
@@ -48,7 +51,7 @@ impl Routes {
         }
         // What is not a conflict must come out the same for every write.
         ingresses.sort_by(|a, b| name_of(a).cmp(name_of(b)));
-        for entry in ingresses.iter().flat_map(fallbacks) {
+        for entry in ingresses.iter().map(k8s::Ingress::new).flat_map(fallbacks) {
             if owners
                 .insert(entry.route.address(), entry.ingress.clone())
                 .is_none()
@@ -58,7 +61,9 @@ impl Routes {
         }
         // A host has one certificate, whichever Ingress names it.
         for Entry { route, .. } in &mut entries {
-            let tls = ingresses.iter().find_map(|it| certificate(it, &route.host));
+            let tls = ingresses
+                .iter()
+                .find_map(|it| certificate(k8s::Ingress::new(it), &route.host));
             route.redirect = route.redirect.filter(|_| tls.is_some());
             route.tls = tls.unwrap_or(RouteTls::Off);
         }
@@ -70,12 +75,12 @@ impl Routes {
     }
 
     pub(super) fn lead_to(&self, service: &str) -> bool {
-        self.served().any(|it| it.backend["name"] == service)
+        self.served().any(|it| it.service == service)
     }
 
     pub(super) fn services_of(&self, ingress: &str) -> BTreeSet<&str> {
         let own = self.served().filter(|it| it.ingress == ingress);
-        own.map(|it| text(&it.backend["name"])).collect()
+        own.map(|it| it.service.as_str()).collect()
     }
 
     /// Validates the routes of one Ingress, whether or not their Services exist.
@@ -122,20 +127,17 @@ impl Routes {
         service: &Value,
     ) -> Vec<HttpRoute> {
         let name = name_of(service);
-        let spec = &service["spec"];
+        let spec = k8s::Service::new(service).spec();
         let mut routes = Vec::new();
-        for entry in self.served().filter(|it| it.backend["name"] == name) {
-            let wanted = &entry.backend["port"];
-            let is_wanted = |it: &&Value| match wanted.get("number") {
-                Some(number) => it["port"] == *number,
-                None => it["name"] == wanted["name"],
+        for entry in self.served().filter(|it| it.service == name) {
+            let is_wanted = |it: &k8s::ServicePort<'_>| match &entry.port {
+                PortRef::Number(number) => port(it.port()) == *number,
+                PortRef::Name(name) => it.name() == name,
             };
-            let mut tcp = items(&spec["ports"])
-                .iter()
-                .filter(|it| it["protocol"] == "TCP");
+            let mut tcp = spec.ports().filter(|it| it.protocol() == "TCP");
             let found = tcp
                 .find(is_wanted)
-                .filter(|_| spec["type"] != "ExternalName");
+                .filter(|_| spec.type_() != "ExternalName");
             let Some(found) = found else {
                 lowering.notice(format!(
                     "Ingress {} does not serve {}, because Service {name} lacks that TCP port or is an ExternalName",
@@ -145,8 +147,11 @@ impl Routes {
                 continue;
             };
             let mut route = entry.route.clone();
-            route.port = port(&found["port"]);
-            if matches!(text(&found["appProtocol"]), "kubernetes.io/h2c" | "grpc") {
+            route.port = port(found.port());
+            if matches!(
+                found.app_protocol().unwrap_or_default(),
+                "kubernetes.io/h2c" | "grpc"
+            ) {
                 route.protocol = BackendProtocol::H2c;
             }
             routes.push(route);
@@ -157,34 +162,42 @@ impl Routes {
     }
 }
 
-fn host(rule: &Value) -> &str {
-    Some(text(&rule["host"]))
+fn host(rule: k8s::IngressRule<'_>) -> &str {
+    Some(rule.host())
         .filter(|it| !it.is_empty())
         .unwrap_or(ANY_HOST)
 }
 
-fn entry(ingress: &Value, field: String, backend: &Value, route: HttpRoute) -> Entry {
+fn entry(
+    ingress: k8s::Ingress<'_>,
+    field: String,
+    backend: k8s::IngressBackend<'_>,
+    route: HttpRoute,
+) -> Entry {
+    let wanted = backend.service().port();
     Entry {
-        ingress: name_of(ingress).to_owned(),
+        ingress: ingress.metadata().name().to_owned(),
         field,
-        backend: backend["service"].clone(),
+        service: backend.service().name().to_owned(),
+        port: checked(wanted.number())
+            .map_or_else(|| PortRef::Name(wanted.name().to_owned()), PortRef::Number),
         route,
         hidden_by: None,
     }
 }
 
-fn paths(ingress: &Value) -> Vec<Entry> {
+fn paths(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
     let options = annotations::options(ingress);
     let mut entries = Vec::new();
-    for (rule_index, rule) in items(&ingress["spec"]["rules"]).iter().enumerate() {
-        for (index, path) in items(&rule["http"]["paths"]).iter().enumerate() {
-            let written = text(&path["path"]);
+    for (rule_index, rule) in ingress.spec().rules().enumerate() {
+        for (index, path) in rule.http().paths().enumerate() {
+            let written = path.path();
             let route = HttpRoute {
                 host: host(rule).to_owned(),
-                exact: path["pathType"] == "Exact",
+                exact: path.path_type() == Some("Exact"),
                 // Cloud load balancers write a prefix as a pattern.
                 path: match written.strip_suffix("/*") {
-                    Some(prefix) if path["pathType"] == "ImplementationSpecific" => {
+                    Some(prefix) if path.path_type() == Some("ImplementationSpecific") => {
                         prefix.to_owned()
                     }
                     _ => written.to_owned(),
@@ -192,17 +205,17 @@ fn paths(ingress: &Value) -> Vec<Entry> {
                 ..options.clone()
             };
             let field = format!("spec.rules[{rule_index}].http.paths[{index}]");
-            entries.push(entry(ingress, field, &path["backend"], route));
+            entries.push(entry(ingress, field, path.backend(), route));
         }
     }
     entries
 }
 
-fn fallbacks(ingress: &Value) -> Vec<Entry> {
-    let Some(backend) = ingress["spec"].get("defaultBackend") else {
+fn fallbacks(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
+    let Some(backend) = ingress.spec().default_backend().if_set() else {
         return Vec::new();
     };
-    let mut hosts = BTreeSet::from_iter(items(&ingress["spec"]["rules"]).iter().map(host));
+    let mut hosts = BTreeSet::from_iter(ingress.spec().rules().map(host));
     if hosts.is_empty() {
         hosts.insert(ANY_HOST);
     }
@@ -217,23 +230,24 @@ fn fallbacks(ingress: &Value) -> Vec<Entry> {
 }
 
 /// Returns the certificate that an Ingress names for a host.
-fn certificate(ingress: &Value, wanted: &str) -> Option<RouteTls> {
-    let spec = &ingress["spec"];
+fn certificate(ingress: k8s::Ingress<'_>, wanted: &str) -> Option<RouteTls> {
+    let spec = ingress.spec();
     let domain = wanted.split_once('.').map(|(_, domain)| domain);
-    let is_wanted = |listed: &Value| {
+    let is_wanted = |listed: &str| {
         listed == wanted
-            || text(listed)
+            || listed
                 .strip_prefix("*.")
                 .is_some_and(|it| Some(it) == domain)
     };
-    let covers = |tls: &&Value| match items(&tls["hosts"]) {
-        [] => items(&spec["rules"]).iter().any(|it| it["host"] == wanted),
-        hosts => hosts.iter().any(is_wanted),
+    let covers = |tls: &k8s::IngressTLS<'_>| {
+        if tls.hosts().is_empty() {
+            spec.rules().any(|it| it.host() == wanted)
+        } else {
+            tls.hosts().any(is_wanted)
+        }
     };
-    Some(
-        match text(&items(&spec["tls"]).iter().find(covers)?["secretName"]) {
-            "" => RouteTls::Cluster,
-            name => RouteTls::KubernetesSecret(name.to_owned()),
-        },
-    )
+    Some(match spec.tls().find(covers)?.secret_name() {
+        "" => RouteTls::Cluster,
+        name => RouteTls::KubernetesSecret(name.to_owned()),
+    })
 }

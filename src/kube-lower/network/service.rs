@@ -1,9 +1,11 @@
 //! Translation of Services to selector services, and the allocation of node ports.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
 use serde_json::Value;
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::{FieldError, Kind, Status};
 use swarmr_spec::namespace::{DEFAULT, qualify};
 use swarmr_spec::routing::HttpRoute;
@@ -15,9 +17,7 @@ use swarmr_state::{Op, SelectorService, State};
 
 use super::load_balancer;
 use super::routes::Routes;
-use crate::json::{
-    changes, is_deleting, items, labels, name_of, namespace_of, port, port_ref, protocol, text,
-};
+use crate::json::{changes, name_of, namespace_of, port, port_ref, protocol};
 use crate::lowering::Lowering;
 use crate::problems;
 
@@ -61,56 +61,54 @@ pub(crate) fn assign_node_ports(
     lowering: &mut Lowering<'_>,
     service: &mut Value,
 ) -> Result<(), Status> {
-    let spec = &service["spec"];
-    let allocates = match text(&spec["type"]) {
+    let spec = k8s::Service::new(service).spec();
+    let allocates = match spec.type_() {
         "NodePort" => true,
-        "LoadBalancer" => spec["allocateLoadBalancerNodePorts"] != false,
+        "LoadBalancer" => spec.allocate_load_balancer_node_ports() != Some(false),
         _ => return Ok(()),
     };
     let state = lowering.state;
     let own = owned(state, &qualify(&lowering.namespace, &lowering.name));
-    let mut ports = items(&spec["ports"]).to_vec();
-    for index in 0..ports.len() {
-        let protocol = protocol(&ports[index]);
-        let requested = &ports[index]["nodePort"];
-        let invalid = |lowering: &Lowering<'_>, why: String| {
+    let first = *NODE_PORTS.start();
+    let last = *NODE_PORTS.end();
+    let listed = spec.ports().flat_map(|it| [it.port(), it.node_port()]);
+    let mut listed = BTreeSet::from_iter(listed.map(port));
+    let mut ports = Vec::new();
+    for (index, declared) in spec.ports().enumerate() {
+        let is_free =
+            |number| port_holder(state, own, protocol(declared.protocol()), number).is_none();
+        let requested = declared.node_port();
+        let invalid = |lowering: &Lowering<'_>, why: &str| {
             let path = format!("spec.ports[{index}].nodePort");
-            lowering.invalid(vec![FieldError::invalid(path, requested, why)])
+            lowering.invalid(vec![FieldError::invalid(path, &requested.into(), why)])
         };
-        let first = *NODE_PORTS.start();
-        let last = *NODE_PORTS.end();
-        if !requested.is_null() {
+        let mut assigned = declared.json().clone();
+        if requested.is_some() {
             if !NODE_PORTS.contains(&port(requested)) {
                 let why = format!(
                     "provided port is not in the valid range. The range of valid ports is {first}-{last}"
                 );
-                return Err(invalid(lowering, why));
+                return Err(invalid(lowering, &why));
             }
-            if port_holder(state, own, protocol, port(requested)).is_some() {
-                return Err(invalid(
-                    lowering,
-                    "provided port is already allocated".to_owned(),
-                ));
+            if !is_free(port(requested)) {
+                return Err(invalid(lowering, "provided port is already allocated"));
             }
         } else if allocates {
             // A random start makes it unlikely that concurrent writes choose the same port.
             let offset = (lowering.ids.next_u64() % u64::from(last - first + 1)) as u16;
-            let is_listed = |number: u16| {
-                ports
-                    .iter()
-                    .any(|it| it["nodePort"] == number || it["port"] == number)
-            };
             let mut candidates = (first + offset..=last).chain(first..first + offset);
-            let free = candidates
-                .find(|it| !is_listed(*it) && port_holder(state, own, protocol, *it).is_none());
-            let why =
-                || format!("all node ports from {first} to {last} are in use; remove a Service");
-            let free = free.ok_or_else(|| invalid(lowering, why()))?;
-            ports[index]["nodePort"] = free.into();
+            let Some(free) = candidates.find(|it| !listed.contains(it) && is_free(*it)) else {
+                let why =
+                    format!("all node ports from {first} to {last} are in use; remove a Service");
+                return Err(invalid(lowering, &why));
+            };
+            listed.insert(free);
+            k8s::ServicePort::edit(&mut assigned).node_port().set(free);
         }
+        ports.push(assigned);
     }
     if !ports.is_empty() {
-        service["spec"]["ports"] = ports.into();
+        k8s::Service::edit(service).spec().ports().set(ports);
     }
     Ok(())
 }
@@ -118,7 +116,7 @@ pub(crate) fn assign_node_ports(
 pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), Status> {
     let name = qualify(&lowering.namespace, &lowering.name);
     let existing = owned(lowering.state, &name);
-    if existing.is_none() && is_deleting(service) {
+    if existing.is_none() && k8s::metadata(service).is_deleting() {
         return Ok(());
     }
     if existing.is_none() && lowering.state.selector_service(&name).is_some() {
@@ -149,7 +147,11 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
 
 /// Tells the client if the Service selects a Swarm service whose tasks cannot be its backends.
 fn report_unreachable(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), Status> {
-    let Some(selected) = service["spec"]["selector"][SHORT_NAME_LABEL].as_str() else {
+    let Some(selected) = k8s::Service::new(service)
+        .spec()
+        .selector()
+        .find(SHORT_NAME_LABEL)
+    else {
         return Ok(());
     };
     let state = lowering.state;
@@ -173,7 +175,11 @@ fn check_api_service(lowering: &Lowering<'_>, service: &Value) -> Result<(), Sta
     };
     let stored = stored.json();
     let fixed = ["ports", "selector", "type", "externalName"];
-    let mut changed = changes(&stored["spec"], &service["spec"]).into_iter();
+    let mut changed = changes(
+        k8s::Object::new(&stored).spec(),
+        k8s::Object::new(service).spec(),
+    )
+    .into_iter();
     match changed.find(|(name, _)| fixed.contains(name)) {
         Some((name, _)) => Err(lowering.refused(
             format!("spec.{name}"),
@@ -189,7 +195,7 @@ fn selector_service(
     existing: Option<&SelectorService>,
     routes: Vec<HttpRoute>,
 ) -> Result<SelectorServiceSpec, Status> {
-    let spec = &service["spec"];
+    let spec = k8s::Service::new(service).spec();
     let network = lowering.network()?;
     let mut lowered = SelectorServiceSpec {
         name: qualify(&lowering.namespace, &lowering.name),
@@ -197,11 +203,11 @@ fn selector_service(
         kubernetes: true,
         ..SelectorServiceSpec::default()
     };
-    if spec["type"] == "ExternalName" {
-        lowered.external_name = text(&spec["externalName"]).to_owned();
+    if spec.type_() == "ExternalName" {
+        lowered.external_name = spec.external_name().to_owned();
         return Ok(lowered);
     }
-    let requested = text(&spec["clusterIP"]);
+    let requested = spec.cluster_ip();
     let address = requested.parse::<Ipv4Addr>().ok();
     // Clients send back the address that was allocated, which is not a request for it.
     let has_address =
@@ -212,32 +218,32 @@ fn selector_service(
             let why = format!(
                 "the provided IP is not in the valid range. The range of valid IPs is {subnet}"
             );
-            let error = FieldError::invalid("spec.clusterIP", &spec["clusterIP"], why);
+            let error = FieldError::invalid("spec.clusterIP", &requested.into(), why);
             return Err(lowering.invalid(vec![error]));
         }
     }
-    let is_published = matches!(text(&spec["type"]), "NodePort" | "LoadBalancer");
-    let convert = |it: &Value| SelectorPort {
-        name: text(&it["name"]).to_owned(),
-        protocol: protocol(it),
-        port: port(&it["port"]),
-        target: it.get("targetPort").map(port_ref),
-        published: it.get("nodePort").map(port).filter(|_| is_published),
+    let is_published = matches!(spec.type_(), "NodePort" | "LoadBalancer");
+    let convert = |it: k8s::ServicePort<'_>| SelectorPort {
+        name: it.name().to_owned(),
+        protocol: protocol(it.protocol()),
+        port: port(it.port()),
+        target: it.target_port().map(port_ref),
+        published: checked(it.node_port()).filter(|_| is_published),
         ..SelectorPort::default()
     };
     let headless = requested == "None";
     Ok(SelectorServiceSpec {
         selector: LabelSelector {
-            match_labels: labels(&spec["selector"]),
+            match_labels: spec.selector().to_labels(),
             ..LabelSelector::default()
         },
-        ports: items(&spec["ports"]).iter().map(convert).collect(),
+        ports: spec.ports().map(convert).collect(),
         headless,
         address: has_address
             .map_or(address, |it| it.spec.address)
             .filter(|_| !headless),
-        publish_not_ready: spec["publishNotReadyAddresses"] == true,
-        sticky: spec["sessionAffinity"] == "ClientIP",
+        publish_not_ready: spec.publish_not_ready_addresses(),
+        sticky: spec.session_affinity() == "ClientIP",
         api_server: is_api_service(service),
         routes,
         ..lowered

@@ -1,10 +1,8 @@
 //! The settings that a pod gets from its service account.
 
-use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::{ContainerOptions, FieldFile, PodField, TaskVolume, TaskVolumeMount};
-
-use crate::json::{items, text};
 
 pub(crate) const DEFAULT_ACCOUNT: &str = "default";
 /// No volume of a pod can have this name, because it contains a dot.
@@ -23,27 +21,27 @@ pub(crate) fn has_token(spec: &ServiceSpec) -> bool {
 }
 
 impl Account {
-    pub(crate) fn name_in(pod: &Value) -> &str {
-        match text(&pod["serviceAccountName"]) {
+    pub(crate) fn name_in(pod: k8s::PodSpec<'_>) -> &str {
+        match pod.service_account_name() {
             "" => DEFAULT_ACCOUNT,
             name => name,
         }
     }
 
     /// Combines a pod spec with its ServiceAccount, which is null if it is missing. The pod wins.
-    pub(crate) fn new(pod: &Value, account: &Value) -> Self {
-        let automount = |it: &Value| it["automountServiceAccountToken"].as_bool();
-        let secrets = |it: &Value| {
-            let names = items(&it["imagePullSecrets"])
-                .iter()
-                .map(|it| text(&it["name"]));
-            Vec::from_iter(names.filter(|it| !it.is_empty()).map(str::to_owned))
+    pub(crate) fn new(pod: k8s::PodSpec<'_>, account: k8s::ServiceAccount<'_>) -> Self {
+        let names = |secrets: k8s::List<'_, k8s::LocalObjectReference<'_>>| {
+            let names = secrets.map(|it| it.name()).filter(|it| !it.is_empty());
+            Vec::from_iter(names.map(str::to_owned))
         };
-        let own_secrets = Some(secrets(pod)).filter(|it| !it.is_empty());
+        let own_secrets = Some(names(pod.image_pull_secrets())).filter(|it| !it.is_empty());
+        let automount = pod.automount_service_account_token();
         Self {
             name: Self::name_in(pod).to_owned(),
-            mounts_token: automount(pod).or(automount(account)).unwrap_or(true),
-            pull_secrets: own_secrets.unwrap_or_else(|| secrets(account)),
+            mounts_token: automount
+                .or(account.automount_service_account_token())
+                .unwrap_or(true),
+            pull_secrets: own_secrets.unwrap_or_else(|| names(account.image_pull_secrets())),
         }
     }
 
@@ -74,9 +72,9 @@ impl Account {
     }
 
     /// Mounts the token, unless the container mounts something else in its place.
-    pub(super) fn mount(&self, container: &Value, options: &mut ContainerOptions) {
-        let mut mounts = items(&container["volumeMounts"]).iter();
-        let is_taken = mounts.any(|it| super::absolute(text(&it["mountPath"])) == TOKEN_PATH);
+    pub(super) fn mount(&self, container: k8s::Container<'_>, options: &mut ContainerOptions) {
+        let mut mounts = container.volume_mounts();
+        let is_taken = mounts.any(|it| super::absolute(it.mount_path()) == TOKEN_PATH);
         if self.mounts_token && !is_taken {
             options.volume_mounts.push(TaskVolumeMount {
                 name: TOKEN_VOLUME.to_owned(),

@@ -10,9 +10,10 @@ pub(crate) mod resources;
 pub(crate) mod security;
 pub(crate) mod standards;
 mod variables;
-mod volumes;
+pub(crate) mod volumes;
 
-use serde_json::Value;
+use crate::json::seconds;
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_spec::container::DnsConfig;
 use swarmr_spec::extension::{ContainerRole, Extension, RestartExtension, TaskContainer};
 use swarmr_spec::kubernetes::Workload;
@@ -21,7 +22,6 @@ use swarmr_spec::service::{NetworkAttachmentConfig, Placement};
 use swarmr_spec::{Nanos, NetworkId, RestartPolicy, ServiceSpec, TaskSpec};
 use swarmr_state::State;
 
-use crate::json::{items, labels, seconds, strings, text};
 use account::Account;
 
 /// The first delay before a Job's failed pod is replaced. It doubles with each failure.
@@ -30,8 +30,8 @@ const JOB_RETRY_DELAY: Nanos = Nanos::from_secs(10);
 /// A pod template that the field table has accepted, with the namespace's defaults filled in.
 pub(crate) struct Pod<'a> {
     pub(crate) namespace: &'a str,
-    pub(crate) metadata: &'a Value,
-    pub(crate) spec: &'a Value,
+    pub(crate) metadata: k8s::ObjectMeta<'a>,
+    pub(crate) spec: k8s::PodSpec<'a>,
     pub(crate) account: &'a Account,
     /// The volume name and the claim name of each of a StatefulSet's claim templates.
     pub(crate) claim_templates: Vec<(String, String)>,
@@ -46,8 +46,7 @@ impl Pod<'_> {
         network: NetworkId,
         workload: Workload,
     ) -> ServiceSpec {
-        let mut containers = items(&self.spec["containers"]).iter();
-        let main = containers.next().unwrap_or(&Value::Null);
+        let main = self.spec.containers().next().unwrap_or_default();
         let devices = resources::device_requests(main);
         let mut main = container::lower(self, main, ContainerRole::Main);
         self.add_shared_settings(&mut main);
@@ -59,9 +58,8 @@ impl Pod<'_> {
         } else {
             network.to_string()
         };
-        let fs_group = self.spec["securityContext"]["fsGroup"].as_u64();
         let mut spec = ServiceSpec {
-            labels: labels(&self.metadata["labels"]),
+            labels: self.metadata.labels().to_labels(),
             task_template: TaskSpec {
                 container_spec: main.container_spec,
                 resources: main.resources,
@@ -87,7 +85,7 @@ impl Pod<'_> {
                 container: Some(Box::new(main.options)),
                 containers: self.other_containers(),
                 task_volumes: volumes::task_volumes(self),
-                fs_group: fs_group.and_then(|it| it.try_into().ok()),
+                fs_group: checked(self.spec.security_context().fs_group()),
                 tolerations: node_selection::tolerations(self.spec),
                 kubernetes: Some(Box::new(self.describe(workload))),
                 ..Extension::default()
@@ -99,18 +97,18 @@ impl Pod<'_> {
     }
 
     fn is_on_host_network(&self) -> bool {
-        self.spec["hostNetwork"] == true
+        self.spec.host_network()
     }
 
     fn other_containers(&self) -> Vec<TaskContainer> {
-        let init = items(&self.spec["initContainers"]).iter().map(|it| {
-            if it["restartPolicy"] == "Always" {
+        let init = self.spec.init_containers().map(|it| {
+            if it.is_sidecar() {
                 (it, ContainerRole::Sidecar)
             } else {
                 (it, ContainerRole::Init)
             }
         });
-        let peers = items(&self.spec["containers"]).iter().skip(1);
+        let peers = self.spec.containers().skip(1);
         init.chain(peers.map(|it| (it, ContainerRole::Peer)))
             .map(|(it, role)| container::lower(self, it, role))
             .collect()
@@ -120,32 +118,32 @@ impl Pod<'_> {
     fn add_shared_settings(&self, main: &mut TaskContainer) {
         let spec = &mut main.container_spec;
         spec.isolation = Some("default".to_owned());
-        spec.stop_grace_period = seconds(&self.spec["terminationGracePeriodSeconds"]);
+        spec.stop_grace_period = seconds(self.spec.termination_grace_period_seconds());
         spec.sysctls = security::sysctls(self.spec);
-        for alias in items(&self.spec["hostAliases"]) {
-            let names = strings(&alias["hostnames"]).join(" ");
+        for alias in self.spec.host_aliases() {
+            let names = alias.hostnames().to_strings().join(" ");
             if !names.is_empty() {
-                spec.hosts.push(format!("{} {names}", text(&alias["ip"])));
+                spec.hosts.push(format!("{} {names}", alias.ip()));
             }
         }
-        let dns = &self.spec["dnsConfig"];
-        let option = |it: &Value| match it["value"].as_str() {
-            None | Some("") => text(&it["name"]).to_owned(),
-            Some(value) => format!("{}:{value}", text(&it["name"])),
+        let dns = self.spec.dns_config();
+        let option = |it: k8s::PodDNSConfigOption<'_>| match it.value() {
+            None | Some("") => it.name().to_owned(),
+            Some(value) => format!("{}:{value}", it.name()),
         };
         let dns = DnsConfig {
-            nameservers: strings(&dns["nameservers"]),
-            search: strings(&dns["searches"]),
-            options: items(&dns["options"]).iter().map(option).collect(),
+            nameservers: dns.nameservers().to_strings(),
+            search: dns.searches().to_strings(),
+            options: dns.options().map(option).collect(),
         };
         spec.dns_config = Some(dns).filter(|it| *it != DnsConfig::default());
-        if self.spec["hostIPC"] == true {
+        if self.spec.host_ipc() {
             main.host_config.get_or_insert_default().ipc_mode = "host".to_owned();
         }
     }
 
     fn restart(&self) -> (RestartPolicy, Option<RestartExtension>) {
-        let condition = match text(&self.spec["restartPolicy"]) {
+        let condition = match self.spec.restart_policy() {
             "Never" => RestartCondition::None,
             "OnFailure" => RestartCondition::OnFailure,
             _ => RestartCondition::Any,
@@ -167,13 +165,13 @@ impl Pod<'_> {
     }
 
     fn describe(&self, workload: Workload) -> Workload {
-        let has_own_dns = matches!(text(&self.spec["dnsPolicy"]), "Default" | "None");
+        let has_own_dns = matches!(self.spec.dns_policy(), "Default" | "None");
         Workload {
             service_account: self.account.name.clone(),
-            hostname: text(&self.spec["hostname"]).to_owned(),
-            subdomain: text(&self.spec["subdomain"]).to_owned(),
+            hostname: self.spec.hostname().to_owned(),
+            subdomain: self.spec.subdomain().to_owned(),
             pull_secrets: self.account.pull_secrets.clone(),
-            annotations: labels(&self.metadata["annotations"]),
+            annotations: self.metadata.annotations().to_labels(),
             cluster_dns: !has_own_dns && !self.is_on_host_network(),
             claims: volumes::claims(self),
             ..workload

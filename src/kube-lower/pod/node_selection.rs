@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_spec::extension::Toleration;
 use swarmr_state::State;
-
-use crate::json::{entries, items, strings, text};
 
 pub(super) const HOSTNAME: &str = "node.hostname";
 pub(super) const LABELS: &str = "node.labels.";
@@ -37,38 +35,37 @@ pub(crate) fn is_computed_label(label: &str) -> bool {
     !attribute(label).starts_with(LABELS)
 }
 
-pub(super) fn constraints(pod: &Value, state: &State) -> Vec<String> {
-    let name = Some(&pod["nodeName"]).filter(|it| !text(it).is_empty());
-    let selected = entries(&pod["nodeSelector"]).map(|(key, value)| (key.as_str(), value));
+pub(super) fn constraints(pod: k8s::PodSpec<'_>, state: &State) -> Vec<String> {
+    let name = Some(pod.node_name()).filter(|it| !it.is_empty());
+    let selected = pod.node_selector().iter();
     let selected = selected.chain(name.map(|it| ("metadata.name", it)));
     let selected = selected.map(|(key, value)| Requirement {
         attribute: attribute(key),
         operator: "In".to_owned(),
-        values: vec![text(value).to_owned()],
+        values: vec![value.to_owned()],
     });
-    let required =
-        &pod["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
-    let required = merge_terms(&required["nodeSelectorTerms"]).unwrap_or_default();
+    let required = pod
+        .affinity()
+        .node_affinity()
+        .required_during_scheduling_ignored_during_execution();
+    let required = merge_terms(required.node_selector_terms()).unwrap_or_default();
     let all = selected.chain(required);
     all.filter_map(|it| it.constraint(state)).collect()
 }
 
 /// Rewrites alternative terms as one list of requirements, if that is possible.
-pub(crate) fn merge_terms(terms: &Value) -> Option<BTreeSet<Requirement>> {
+pub(crate) fn merge_terms<'a>(
+    mut terms: k8s::List<'a, k8s::NodeSelectorTerm<'a>>,
+) -> Option<BTreeSet<Requirement>> {
     // An empty term matches no node, so it adds nothing to other terms.
-    let mut parsed = items(terms)
-        .iter()
-        .map(requirements)
-        .filter(|it| !it.is_empty());
+    let mut parsed = terms.clone().map(requirements).filter(|it| !it.is_empty());
     let Some(first) = parsed.next() else {
         let impossible = Requirement {
             attribute: HOSTNAME.to_owned(),
             operator: "DoesNotExist".to_owned(),
             values: Vec::new(),
         };
-        return Some(BTreeSet::from_iter(
-            items(terms).first().map(|_| impossible),
-        ));
+        return Some(BTreeSet::from_iter(terms.next().map(|_| impossible)));
     };
     parsed.try_fold(first, |merged, term| {
         if merged.is_subset(&term) {
@@ -96,14 +93,12 @@ pub(crate) fn merge_terms(terms: &Value) -> Option<BTreeSet<Requirement>> {
     })
 }
 
-fn requirements(term: &Value) -> BTreeSet<Requirement> {
-    let all = items(&term["matchExpressions"])
-        .iter()
-        .chain(items(&term["matchFields"]));
-    let parse = |it: &Value| Requirement {
-        attribute: attribute(text(&it["key"])),
-        operator: text(&it["operator"]).to_owned(),
-        values: strings(&it["values"]),
+fn requirements(term: k8s::NodeSelectorTerm<'_>) -> BTreeSet<Requirement> {
+    let all = term.match_expressions().chain(term.match_fields());
+    let parse = |it: k8s::NodeSelectorRequirement<'_>| Requirement {
+        attribute: attribute(it.key()),
+        operator: it.operator().to_owned(),
+        values: it.values().to_strings(),
     };
     all.map(parse).collect()
 }
@@ -161,12 +156,12 @@ impl Requirement {
     }
 }
 
-pub(super) fn tolerations(pod: &Value) -> Vec<Toleration> {
-    let convert = |it: &Value| Toleration {
-        key: text(&it["key"]).to_owned(),
-        value: (it["operator"] != "Exists").then(|| text(&it["value"]).to_owned()),
-        effect: text(&it["effect"]).parse().ok(),
+pub(super) fn tolerations(pod: k8s::PodSpec<'_>) -> Vec<Toleration> {
+    let convert = |it: k8s::Toleration<'_>| Toleration {
+        key: it.key().to_owned(),
+        value: (it.operator() != "Exists").then(|| it.value().to_owned()),
+        effect: it.effect().parse().ok(),
         ..Toleration::default()
     };
-    items(&pod["tolerations"]).iter().map(convert).collect()
+    pod.tolerations().map(convert).collect()
 }

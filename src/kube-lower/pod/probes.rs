@@ -1,60 +1,62 @@
 //! Translation of probes and lifecycle hooks.
 
-use serde_json::Value;
+use crate::json::{port, port_ref, seconds};
+use swarmr_kube_model::k8s::{self, IntOrString, checked};
 use swarmr_spec::Nanos;
 use swarmr_spec::extension::{GrpcAction, Hook, HttpAction, PortRef, Probe};
 use swarmr_spec::service::Labels;
 
-use crate::json::{items, port_ref, seconds, strings, text};
-
 const LONGEST: Nanos = Nanos::from_secs(24 * 60 * 60);
 
-pub(super) fn probe(probe: &Value, container: &Value) -> Option<Probe> {
-    let threshold = |name: &str| probe[name].as_u64().and_then(|it| it.try_into().ok());
-    let tcp = probe.get("tcpSocket");
-    let grpc = probe.get("grpc");
-    probe.is_object().then(|| Probe {
-        http: http(probe, container),
-        tcp: tcp.map(|it| resolve(&it["port"], container)),
-        grpc: grpc.map(|it| GrpcAction {
-            port: port_ref(&it["port"]),
-            service: text(&it["service"]).to_owned(),
+pub(super) fn probe(probe: k8s::Probe<'_>, container: k8s::Container<'_>) -> Option<Probe> {
+    probe.is_set().then(|| Probe {
+        http: http(probe.http_get(), container),
+        tcp: probe
+            .tcp_socket()
+            .if_set()
+            .map(|it| resolve(it.port(), container)),
+        grpc: probe.grpc().if_set().map(|it| GrpcAction {
+            port: PortRef::Number(port(it.port())),
+            service: it.service().unwrap_or_default().to_owned(),
             ..GrpcAction::default()
         }),
-        command: strings(&probe["exec"]["command"]),
-        initial_delay: duration(&probe["initialDelaySeconds"]),
-        period: duration(&probe["periodSeconds"]),
-        timeout: duration(&probe["timeoutSeconds"]),
-        failure_threshold: threshold("failureThreshold"),
-        success_threshold: threshold("successThreshold"),
+        command: probe.exec().command().to_strings(),
+        initial_delay: duration(probe.initial_delay_seconds()),
+        period: duration(probe.period_seconds()),
+        timeout: duration(probe.timeout_seconds()),
+        failure_threshold: checked(probe.failure_threshold()),
+        success_threshold: checked(probe.success_threshold()),
         ..Probe::default()
     })
 }
 
-pub(super) fn hook(handler: &Value, container: &Value) -> Option<Hook> {
-    handler.is_object().then(|| Hook {
-        command: strings(&handler["exec"]["command"]),
-        http: http(handler, container),
-        sleep: duration(&handler["sleep"]["seconds"]),
+pub(super) fn hook(
+    handler: k8s::LifecycleHandler<'_>,
+    container: k8s::Container<'_>,
+) -> Option<Hook> {
+    handler.is_set().then(|| Hook {
+        command: handler.exec().command().to_strings(),
+        http: http(handler.http_get(), container),
+        sleep: duration(handler.sleep().seconds()),
         ..Hook::default()
     })
 }
 
-fn duration(value: &Value) -> Option<Nanos> {
+fn duration(value: Option<i64>) -> Option<Nanos> {
     seconds(value).map(|it| it.min(LONGEST))
 }
 
-fn http(handler: &Value, container: &Value) -> Option<HttpAction> {
-    let get = handler.get("httpGet")?;
+fn http(get: k8s::HTTPGetAction<'_>, container: k8s::Container<'_>) -> Option<HttpAction> {
+    let get = get.if_set()?;
     let mut headers = Labels::new();
-    for header in items(&get["httpHeaders"]) {
-        let value = text(&header["value"]);
+    for header in get.http_headers() {
+        let value = header.value();
         headers
-            .entry(text(&header["name"]).to_owned())
+            .entry(header.name().to_owned())
             .and_modify(|list| *list = format!("{list}, {value}"))
             .or_insert_with(|| value.to_owned());
     }
-    let path = text(&get["path"]);
+    let path = get.path();
     let path = path.strip_prefix('/').unwrap_or(path).bytes();
     let encoded = path.map(|byte| {
         if byte.is_ascii_graphic() {
@@ -64,18 +66,22 @@ fn http(handler: &Value, container: &Value) -> Option<HttpAction> {
         }
     });
     Some(HttpAction {
-        port: resolve(&get["port"], container),
+        port: resolve(get.port(), container),
         path: format!("/{}", String::from_iter(encoded)),
-        tls: get["scheme"] == "HTTPS",
+        tls: get.scheme() == "HTTPS",
         headers,
         ..HttpAction::default()
     })
 }
 
 /// A name refers to the container's own port, although another container may have one of that name.
-fn resolve(port: &Value, container: &Value) -> PortRef {
-    let own = items(&container["ports"])
-        .iter()
-        .find(|it| it["name"] == *port);
-    port_ref(own.map_or(port, |it| &it["containerPort"]))
+fn resolve(wanted: Option<IntOrString<'_>>, container: k8s::Container<'_>) -> PortRef {
+    let wanted = wanted.unwrap_or(IntOrString::Int(0));
+    let own = container
+        .ports()
+        .find(|it| IntOrString::String(it.name()) == wanted);
+    own.map_or_else(
+        || port_ref(wanted),
+        |it| PortRef::Number(port(it.container_port())),
+    )
 }

@@ -1,100 +1,95 @@
 //! Translation of security contexts. A container's settings override its pod's.
 
-use serde_json::{Map, Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_spec::extension::TaskContainer;
+use swarmr_spec::privileges::{Privileges, SeLinuxContext, SecurityProfile};
 use swarmr_spec::service::Labels;
 
 use super::Pod;
-use crate::json::{items, text};
 
 /// The start of the annotations that choose a container's AppArmor profile. Its name follows.
 pub(crate) const APP_ARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
 
-pub(super) fn apply(pod: &Pod<'_>, container: &Value, lowered: &mut TaskContainer) {
-    let own = &container["securityContext"];
-    let setting = |name: &str| effective(pod.spec, container, name);
-    let id = |name: &str| setting(name).as_u64().map(|it| it.to_string());
+pub(super) fn apply(pod: &Pod<'_>, container: k8s::Container<'_>, lowered: &mut TaskContainer) {
+    let own = container.security_context();
+    let shared = pod.spec.security_context();
     let spec = &mut lowered.container_spec;
-    spec.user = id("runAsUser").unwrap_or_default();
-    if let Some(group) = id("runAsGroup") {
+    let user = own.run_as_user().or(shared.run_as_user());
+    spec.user = user.map(|it| it.to_string()).unwrap_or_default();
+    if let Some(group) = own.run_as_group().or(shared.run_as_group()) {
         spec.user = format!("{}:{group}", spec.user);
     }
-    let groups = items(&pod.spec["securityContext"]["supplementalGroups"]);
-    spec.groups = groups.iter().map(Value::to_string).collect();
-    spec.read_only = own["readOnlyRootFilesystem"] == true;
-    spec.capability_drop = capabilities(&own["capabilities"]["drop"]);
-    spec.capability_add = capabilities(&own["capabilities"]["add"]);
+    let groups = shared.supplemental_groups().flatten();
+    spec.groups = groups.map(|it| it.to_string()).collect();
+    spec.read_only = own.read_only_root_filesystem() == Some(true);
+    spec.capability_drop = capabilities(own.capabilities().drop());
+    spec.capability_add = capabilities(own.capabilities().add());
     // In Kubernetes, dropping a capability wins over adding it. In Docker, adding wins.
     spec.capability_add
         .retain(|it| !spec.capability_drop.contains(it));
-    let privileges = privileges(pod, container);
-    if !privileges.is_empty() {
-        spec.other
-            .insert("Privileges".to_owned(), privileges.into());
-    }
-    lowered.options.run_as_non_root = setting("runAsNonRoot") == true;
-    if own["privileged"] == true {
+    spec.set_privileges(&privileges(pod, container));
+    lowered.options.run_as_non_root =
+        own.run_as_non_root().or(shared.run_as_non_root()) == Some(true);
+    if own.privileged() == Some(true) {
         lowered.host_config.get_or_insert_default().privileged = true;
     }
-    if pod.spec["hostPID"] == true {
+    if pod.spec.host_pid() {
         lowered.host_config.get_or_insert_default().pid_mode = "host".to_owned();
     }
 }
 
-/// Returns a setting that both a pod and its containers can have.
-pub(super) fn effective<'a>(pod: &'a Value, container: &'a Value, name: &str) -> &'a Value {
-    match &container["securityContext"][name] {
-        Value::Null => &pod["securityContext"][name],
-        own => own,
-    }
-}
-
-fn capabilities(names: &Value) -> Vec<String> {
-    let canonical = |name: &Value| match text(name).to_ascii_uppercase() {
+fn capabilities(names: k8s::List<'_, &str>) -> Vec<String> {
+    let canonical = |name: &str| match name.to_ascii_uppercase() {
         name if name == "ALL" || name.starts_with("CAP_") => name,
         name => format!("CAP_{name}"),
     };
-    items(names).iter().map(canonical).collect()
+    names.map(canonical).collect()
 }
 
 /// Returns `Privileges` of Docker's service API.
-fn privileges(pod: &Pod<'_>, container: &Value) -> Map<String, Value> {
-    let mut privileges = Map::new();
-    let mut set = |name: &str, value: Value| privileges.insert(name.to_owned(), value);
-    if container["securityContext"]["allowPrivilegeEscalation"] == false {
-        set("NoNewPrivileges", true.into());
-    }
-    match text(&effective(pod.spec, container, "seccompProfile")["type"]) {
-        "" => None,
-        "Unconfined" => set("Seccomp", json!({"Mode": "unconfined"})),
-        _ => set("Seccomp", json!({"Mode": "default"})),
+fn privileges(pod: &Pod<'_>, container: k8s::Container<'_>) -> Privileges {
+    let own = container.security_context();
+    let shared = pod.spec.security_context();
+    let seccomp = own.seccomp_profile().or(shared.seccomp_profile()).if_set();
+    let annotation = format!("{APP_ARMOR_ANNOTATION}{}", container.name());
+    let profile_type =
+        |profile: k8s::AppArmorProfile<'_>| profile.if_set().map(|it| it.type_().to_owned());
+    let app_armor = profile_type(own.app_armor_profile())
+        .or_else(|| {
+            pod.metadata
+                .annotations()
+                .find(&annotation)
+                .map(str::to_owned)
+        })
+        .or_else(|| profile_type(shared.app_armor_profile()));
+    let options = own.se_linux_options().or(shared.se_linux_options());
+    let selinux = SeLinuxContext {
+        user: options.user().to_owned(),
+        role: options.role().to_owned(),
+        kind: options.type_().to_owned(),
+        level: options.level().to_owned(),
+        disable: false,
     };
-    let annotation = format!("{APP_ARMOR_ANNOTATION}{}", text(&container["name"]));
-    let profiles = [
-        &container["securityContext"]["appArmorProfile"]["type"],
-        &pod.metadata["annotations"][annotation],
-        &pod.spec["securityContext"]["appArmorProfile"]["type"],
-    ];
-    match profiles.into_iter().find_map(Value::as_str) {
-        None => None,
-        Some("Unconfined" | "unconfined") => set("AppArmor", json!({"Mode": "disabled"})),
-        Some(_) => set("AppArmor", json!({"Mode": "default"})),
-    };
-    let options = effective(pod.spec, container, "seLinuxOptions");
-    let context: Map<String, Value> = ["User", "Role", "Type", "Level"]
-        .into_iter()
-        .filter_map(|name| Some((name.to_owned(), options.get(name.to_lowercase())?.clone())))
-        .collect();
-    if !context.is_empty() {
-        set("SELinuxContext", context.into());
+    Privileges {
+        no_new_privileges: own.allow_privilege_escalation() == Some(false),
+        seccomp: seccomp.map(|it| match it.type_() {
+            "Unconfined" => SecurityProfile::with_mode("unconfined"),
+            _ => SecurityProfile::with_mode("default"),
+        }),
+        app_armor: app_armor.map(|it| match it.as_str() {
+            "Unconfined" | "unconfined" => SecurityProfile::with_mode("disabled"),
+            _ => SecurityProfile::with_mode("default"),
+        }),
+        selinux: Some(selinux).filter(|it| *it != SeLinuxContext::default()),
+        credential_spec: None,
     }
-    privileges
 }
 
-pub(super) fn sysctls(pod: &Value) -> Labels {
-    let sysctls = items(&pod["securityContext"]["sysctls"]).iter();
-    let pair = |it: &Value| (dotted(text(&it["name"])), text(&it["value"]).to_owned());
-    sysctls.map(pair).collect()
+pub(super) fn sysctls(pod: k8s::PodSpec<'_>) -> Labels {
+    let sysctls = pod.security_context().sysctls();
+    sysctls
+        .map(|it| (dotted(it.name()), it.value().to_owned()))
+        .collect()
 }
 
 /// If a sysctl's first separator is a slash, the two kinds of separator have swapped their roles.

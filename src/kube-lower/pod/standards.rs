@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use serde_json::Value;
+use swarmr_kube_model::json::entries;
+use swarmr_kube_model::k8s;
 use swarmr_spec::service::Labels;
 
-use super::security::{APP_ARMOR_ANNOTATION, effective, sysctls};
-use crate::json::{all_containers, entries, is_zero, items, text};
+use super::security::{APP_ARMOR_ANNOTATION, sysctls};
 
 pub(crate) const LABEL_PREFIX: &str = "pod-security.kubernetes.io/";
 
@@ -47,7 +47,11 @@ impl Level {
     }
 
     /// Describes how a pod violates the level, if it does.
-    pub(crate) fn violation(self, metadata: &Value, pod: &Value) -> Option<String> {
+    pub(crate) fn violation(
+        self,
+        metadata: k8s::ObjectMeta<'_>,
+        pod: k8s::PodSpec<'_>,
+    ) -> Option<String> {
         let mut found = Vec::new();
         if self >= Self::Baseline {
             found.extend(failed(baseline_pod(metadata, pod)).map(str::to_owned));
@@ -55,14 +59,14 @@ impl Level {
         if self == Self::Restricted {
             found.extend(failed(restricted_pod(pod)).map(str::to_owned));
         }
-        for container in all_containers(pod).filter(|_| self >= Self::Baseline) {
+        for container in pod.all_containers().filter(|_| self >= Self::Baseline) {
             let mut rules = Vec::from_iter(failed(baseline_container(container)));
             if self == Self::Restricted {
                 rules.extend(failed(restricted_container(pod, container)));
             }
             if !rules.is_empty() {
-                let name = &container["name"];
-                found.push(format!("container {name} {}", rules.join(", ")));
+                let name = container.name();
+                found.push(format!("container {name:?} {}", rules.join(", ")));
             }
         }
         (!found.is_empty()).then(|| format!("PodSecurity \"{self}:latest\": {}", found.join("; ")))
@@ -86,18 +90,16 @@ fn is_among(list: &str, word: &str) -> bool {
     list.split_whitespace().any(|it| it == word)
 }
 
-fn baseline_pod(metadata: &Value, pod: &Value) -> [Check; 5] {
-    let namespaces = ["hostNetwork", "hostPID", "hostIPC"];
-    let mut annotations = entries(&metadata["annotations"]);
+fn baseline_pod(metadata: k8s::ObjectMeta<'_>, pod: k8s::PodSpec<'_>) -> [Check; 5] {
+    let context = pod.security_context();
+    let mut annotations = metadata.annotations().iter();
     [
         (
-            namespaces.iter().any(|it| pod[it] == true),
+            pod.host_network() || pod.host_pid() || pod.host_ipc(),
             "the pod must not set hostNetwork, hostPID or hostIPC",
         ),
         (
-            items(&pod["volumes"])
-                .iter()
-                .any(|it| it["hostPath"].is_object()),
+            pod.volumes().any(|it| it.host_path().is_set()),
             "the pod must not have hostPath volumes",
         ),
         (
@@ -105,7 +107,11 @@ fn baseline_pod(metadata: &Value, pod: &Value) -> [Check; 5] {
             "the pod must set only safe sysctls",
         ),
         (
-            weakens_confinement(&pod["securityContext"]),
+            weakens_confinement(
+                context.seccomp_profile(),
+                context.app_armor_profile(),
+                context.se_linux_options(),
+            ),
             "the pod must not turn off seccomp or AppArmor, or choose an SELinux user, role or type",
         ),
         (
@@ -116,83 +122,102 @@ fn baseline_pod(metadata: &Value, pod: &Value) -> [Check; 5] {
     ]
 }
 
-fn baseline_container(container: &Value) -> [Check; 5] {
-    let context = &container["securityContext"];
-    let mut added = items(&context["capabilities"]["add"]).iter();
-    let probes = ["startupProbe", "readinessProbe", "livenessProbe"].map(|it| &container[it]);
-    let hooks = entries(&container["lifecycle"]).map(|(_, hook)| hook);
-    let mut actions = probes.into_iter().chain(hooks);
+fn baseline_container(container: k8s::Container<'_>) -> [Check; 5] {
+    let context = container.security_context();
+    let mut added = context.capabilities().add();
+    let probes = [
+        container.startup_probe(),
+        container.readiness_probe(),
+        container.liveness_probe(),
+    ];
+    let hooks = [
+        container.lifecycle().post_start(),
+        container.lifecycle().pre_stop(),
+    ];
+    let probe_hosts = probes.map(|it| [it.http_get().host(), it.tcp_socket().host()]);
+    let hook_hosts = hooks.map(|it| [it.http_get().host(), it.tcp_socket().host()]);
+    let mut hosts = probe_hosts.into_iter().chain(hook_hosts).flatten();
     [
-        (context["privileged"] == true, "must not be privileged"),
+        (context.privileged() == Some(true), "must not be privileged"),
         (
-            added.any(|it| !is_among(BASELINE_CAPABILITIES, text(it))),
+            added.any(|it| !is_among(BASELINE_CAPABILITIES, it)),
             "must add only default capabilities",
         ),
         (
-            items(&container["ports"])
-                .iter()
-                .any(|it| !is_zero(&it["hostPort"])),
+            container.ports().any(|it| it.host_port().unwrap_or(0) != 0),
             "must not use hostPort",
         ),
         (
-            actions
-                .any(|it| !is_zero(&it["httpGet"]["host"]) || !is_zero(&it["tcpSocket"]["host"])),
+            hosts.any(|it| !it.is_empty()),
             "must not set the host of a probe or hook",
         ),
         (
-            weakens_confinement(context),
+            weakens_confinement(
+                context.seccomp_profile(),
+                context.app_armor_profile(),
+                context.se_linux_options(),
+            ),
             "must not turn off seccomp or AppArmor, or choose an SELinux user, role or type",
         ),
     ]
 }
 
-fn weakens_confinement(context: &Value) -> bool {
-    let selinux = &context["seLinuxOptions"];
-    context["seccompProfile"]["type"] == "Unconfined"
-        || context["appArmorProfile"]["type"] == "Unconfined"
-        || !is_zero(&selinux["user"])
-        || !is_zero(&selinux["role"])
-        || !(is_zero(&selinux["type"]) || is_among(SELINUX_TYPES, text(&selinux["type"])))
+fn weakens_confinement(
+    seccomp: k8s::SeccompProfile<'_>,
+    app_armor: k8s::AppArmorProfile<'_>,
+    selinux: k8s::SELinuxOptions<'_>,
+) -> bool {
+    seccomp.type_() == "Unconfined"
+        || app_armor.type_() == "Unconfined"
+        || !selinux.user().is_empty()
+        || !selinux.role().is_empty()
+        || !(selinux.type_().is_empty() || is_among(SELINUX_TYPES, selinux.type_()))
 }
 
-fn restricted_pod(pod: &Value) -> [Check; 2] {
-    let mut fields = items(&pod["volumes"]).iter().flat_map(entries);
-    let context = &pod["securityContext"];
+fn restricted_pod(pod: k8s::PodSpec<'_>) -> [Check; 2] {
+    let mut fields = pod.volumes().flat_map(|it| entries(it.json()));
+    let context = pod.security_context();
     [
         (
             fields.any(|(name, _)| !is_among(RESTRICTED_VOLUME_FIELDS, name)),
             "the pod must not have volumes on the host or on file servers",
         ),
         (
-            context["runAsUser"] == 0 || context["runAsNonRoot"] == false,
+            context.run_as_user() == Some(0) || context.run_as_non_root() == Some(false),
             "the pod must not set runAsUser=0 or runAsNonRoot=false",
         ),
     ]
 }
 
-fn restricted_container(pod: &Value, container: &Value) -> [Check; 6] {
-    let context = &container["securityContext"];
-    let capabilities = |list: &str| items(&context["capabilities"][list]).iter();
+fn restricted_container(pod: k8s::PodSpec<'_>, container: k8s::Container<'_>) -> [Check; 6] {
+    let context = container.security_context();
+    let shared = pod.security_context();
     [
         (
-            context["allowPrivilegeEscalation"] != false,
+            context.allow_privilege_escalation() != Some(false),
             "must set allowPrivilegeEscalation=false",
         ),
         (
-            effective(pod, container, "runAsNonRoot") != true,
+            context.run_as_non_root().or(shared.run_as_non_root()) != Some(true),
             "must set runAsNonRoot=true",
         ),
-        (context["runAsUser"] == 0, "must not set runAsUser=0"),
+        (context.run_as_user() == Some(0), "must not set runAsUser=0"),
         (
-            effective(pod, container, "seccompProfile").is_null(),
+            !context
+                .seccomp_profile()
+                .or(shared.seccomp_profile())
+                .is_set(),
             "must set seccompProfile.type=RuntimeDefault",
         ),
         (
-            !capabilities("drop").any(|it| it == "ALL"),
+            !context.capabilities().drop().any(|it| it == "ALL"),
             "must drop ALL capabilities",
         ),
         (
-            capabilities("add").any(|it| it != "NET_BIND_SERVICE"),
+            context
+                .capabilities()
+                .add()
+                .any(|it| it != "NET_BIND_SERVICE"),
             "must add no capability but NET_BIND_SERVICE",
         ),
     ]

@@ -1,22 +1,23 @@
 //! Translation of environment variables, and of the downward API.
 
-use serde_json::Value;
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::names::ROOT_CA;
 use swarmr_spec::extension::{PodField, ValueRef, Variable, VariableValue};
 use swarmr_spec::file::FileKind;
 
-use crate::json::{all_containers, items, milli, text, whole};
-
 pub(super) const ROOT_CA_KEY: &str = "ca.crt";
 
 /// Returns the variables of `envFrom` and then those of `env`, which take precedence.
-pub(super) fn of_container(pod: &Value, container: &Value) -> Vec<Variable> {
-    let sources = items(&container["envFrom"]).iter().map(|source| {
-        let from = match source.get("secretRef") {
-            Some(secret) => reference(FileKind::Secret, secret),
-            None => reference(FileKind::Config, &source["configMapRef"]),
+pub(super) fn of_container(pod: k8s::PodSpec<'_>, container: k8s::Container<'_>) -> Vec<Variable> {
+    let sources = container.env_from().map(|source| {
+        let secret = source.secret_ref();
+        let config = source.config_map_ref();
+        let from = if secret.is_set() {
+            reference(FileKind::Secret, secret.name(), "", secret.optional())
+        } else {
+            reference(FileKind::Config, config.name(), "", config.optional())
         };
-        let prefix = text(&source["prefix"]);
+        let prefix = source.prefix();
         let (name, value) = if is_root_ca(&from) {
             (
                 format!("{prefix}{ROOT_CA_KEY}"),
@@ -27,38 +28,54 @@ pub(super) fn of_container(pod: &Value, container: &Value) -> Vec<Variable> {
         };
         Variable { name, value }
     });
-    let listed = items(&container["env"]).iter().map(|variable| Variable {
-        name: text(&variable["name"]).to_owned(),
+    let listed = container.env().map(|variable| Variable {
+        name: variable.name().to_owned(),
         value: value(pod, container, variable),
     });
     sources.chain(listed).collect()
 }
 
-fn value(pod: &Value, container: &Value, variable: &Value) -> VariableValue {
-    let source = &variable["valueFrom"];
-    if let Some(secret) = source.get("secretKeyRef") {
-        return VariableValue::Key(reference(FileKind::Secret, secret));
+fn value(
+    pod: k8s::PodSpec<'_>,
+    container: k8s::Container<'_>,
+    variable: k8s::EnvVar<'_>,
+) -> VariableValue {
+    let source = variable.value_from();
+    if let Some(secret) = source.secret_key_ref().if_set() {
+        return VariableValue::Key(reference(
+            FileKind::Secret,
+            secret.name(),
+            secret.key(),
+            secret.optional(),
+        ));
     }
-    if let Some(config) = source.get("configMapKeyRef") {
-        return match reference(FileKind::Config, config) {
+    if let Some(config) = source.config_map_key_ref().if_set() {
+        return match reference(
+            FileKind::Config,
+            config.name(),
+            config.key(),
+            config.optional(),
+        ) {
             from if is_root_ca(&from) => VariableValue::Field(PodField::ClusterCa),
             from => VariableValue::Key(from),
         };
     }
-    match downward_field(pod, container, source) {
+    if let Some(selector) = source.resource_field_ref().if_set() {
+        return VariableValue::Field(resource_field(pod, container, selector));
+    }
+    match object_field(source.field_ref()) {
         Some(field) => VariableValue::Field(field),
-        None => VariableValue::Literal(text(&variable["value"]).to_owned()),
+        None => VariableValue::Literal(variable.value().to_owned()),
     }
 }
 
-/// Converts a selector of a ConfigMap or Secret, or of one of its keys.
-pub(super) fn reference(kind: FileKind, selector: &Value) -> ValueRef {
-    let name = selector.get("secretName").unwrap_or(&selector["name"]);
+/// Refers to one key of a ConfigMap or Secret. An empty key means all.
+pub(super) fn reference(kind: FileKind, name: &str, key: &str, optional: Option<bool>) -> ValueRef {
     ValueRef {
         kind,
-        name: text(name).to_owned(),
-        key: text(&selector["key"]).to_owned(),
-        optional: selector["optional"] == true,
+        name: name.to_owned(),
+        key: key.to_owned(),
+        optional: optional == Some(true),
         kubernetes: true,
         ..ValueRef::default()
     }
@@ -70,13 +87,9 @@ pub(super) fn is_root_ca(from: &ValueRef) -> bool {
         && matches!(from.key.as_str(), "" | ROOT_CA_KEY)
 }
 
-/// Converts the `fieldRef` or `resourceFieldRef` of a variable's source or of a file.
-pub(super) fn downward_field(pod: &Value, container: &Value, source: &Value) -> Option<PodField> {
-    if let Some(selector) = source.get("resourceFieldRef") {
-        let named = all_containers(pod).find(|it| it["name"] == selector["containerName"]);
-        return Some(resource_field(named.unwrap_or(container), selector));
-    }
-    let path = source["fieldRef"]["fieldPath"].as_str()?;
+/// Converts a `fieldRef`.
+pub(super) fn object_field(selector: k8s::ObjectFieldSelector<'_>) -> Option<PodField> {
+    let path = selector.field_path();
     let subscript = |map: &str| {
         let key = path
             .strip_prefix(map)?
@@ -101,26 +114,32 @@ pub(super) fn downward_field(pod: &Value, container: &Value, source: &Value) -> 
     })
 }
 
-fn resource_field(container: &Value, selector: &Value) -> PodField {
-    let (list, resource) = text(&selector["resource"])
-        .split_once('.')
-        .unwrap_or_default();
-    let read = |quantity: &Value| {
+/// Converts a `resourceFieldRef`. `own` is the container that it means unless it names another.
+pub(super) fn resource_field<'a>(
+    pod: k8s::PodSpec<'a>,
+    own: k8s::Container<'a>,
+    selector: k8s::ResourceFieldSelector<'_>,
+) -> PodField {
+    let named = pod
+        .all_containers()
+        .find(|it| it.name() == selector.container_name());
+    let resources = named.unwrap_or(own).resources();
+    let (list, resource) = selector.resource().split_once('.').unwrap_or_default();
+    let read = |quantity: k8s::Quantity<'_>| {
         let amount = if resource == "cpu" {
-            milli(quantity)
+            quantity.milli()
         } else {
-            whole(quantity)
+            quantity.whole()
         };
-        amount
-            .and_then(|it| u64::try_from(it).ok())
-            .filter(|it| *it > 0)
+        checked::<u64>(amount).filter(|it| *it > 0)
     };
-    let divisor = read(&selector["divisor"]).unwrap_or(if resource == "cpu" { 1000 } else { 1 });
-    match (
-        read(&container["resources"][list][resource]),
-        list,
-        resource,
-    ) {
+    let divisor = read(selector.divisor()).unwrap_or(if resource == "cpu" { 1000 } else { 1 });
+    let amounts = if list == "limits" {
+        resources.limits()
+    } else {
+        resources.requests()
+    };
+    match (read(amounts.get(resource)), list, resource) {
         (None, "limits", "cpu") => PodField::NodeCpu {
             divisor_milli: divisor,
         },

@@ -2,25 +2,26 @@
 //!
 //! Claims, host paths and NFS exports become mounts of the engine, and all others task volumes.
 
-use serde_json::{Value, json};
+use serde_json::json;
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_spec::container::Mount;
 use swarmr_spec::extension::{
-    FieldFile, PodField, TaskContainer, TaskVolume, TaskVolumeMount, ValueRef, VolumeFile,
+    FieldFile, PodField, TaskContainer, TaskVolume, TaskVolumeMount, VolumeFile,
 };
 use swarmr_spec::file::FileKind;
 use swarmr_spec::kubernetes::claim_volume;
+use swarmr_spec::mount_options::MountOption;
 
-use super::variables::{ROOT_CA_KEY, downward_field, is_root_ca, reference};
+use super::variables::{ROOT_CA_KEY, is_root_ca, object_field, reference, resource_field};
 use super::{Pod, absolute, relative};
-use crate::json::{all_containers, is_zero, items, text, whole};
 
 const DEFAULT_MODE: u32 = 0o644;
 
 enum Source<'a> {
     Claim { name: &'a str, read_only: bool },
-    HostPath(&'a Value),
-    Nfs(&'a Value),
-    Task(&'a Value),
+    HostPath(k8s::HostPathVolumeSource<'a>),
+    Nfs(k8s::NFSVolumeSource<'a>),
+    Task(k8s::Volume<'a>),
 }
 
 /// Finds a volume. A StatefulSet's claim template hides a volume of the same name.
@@ -29,25 +30,23 @@ fn source<'a>(pod: &'a Pod<'_>, name: &str) -> Source<'a> {
         let read_only = false;
         return Source::Claim { name, read_only };
     }
-    let volume = items(&pod.spec["volumes"])
-        .iter()
-        .find(|it| it["name"] == name);
-    let volume = volume.unwrap_or(&Value::Null);
-    if let Some(claim) = volume.get("persistentVolumeClaim") {
+    let volume = pod.spec.volumes().find(|it| it.name() == name);
+    let volume = volume.unwrap_or_default();
+    if let Some(claim) = volume.persistent_volume_claim().if_set() {
         return Source::Claim {
-            name: text(&claim["claimName"]),
-            read_only: claim["readOnly"] == true,
+            name: claim.claim_name(),
+            read_only: claim.read_only(),
         };
     }
-    let host_path = volume.get("hostPath").map(Source::HostPath);
-    let nfs = volume.get("nfs").map(Source::Nfs);
+    let host_path = volume.host_path().if_set().map(Source::HostPath);
+    let nfs = volume.nfs().if_set().map(Source::Nfs);
     host_path.or(nfs).unwrap_or(Source::Task(volume))
 }
 
 /// Returns the names of the volumes that some container mounts, sorted.
 fn mounted<'a>(pod: &Pod<'a>) -> Vec<&'a str> {
-    let mounts = all_containers(pod.spec).flat_map(|it| items(&it["volumeMounts"]));
-    let mut names = Vec::from_iter(mounts.map(|it| text(&it["name"])));
+    let mounts = pod.spec.all_containers().flat_map(|it| it.volume_mounts());
+    let mut names = Vec::from_iter(mounts.map(|it| it.name()));
     names.sort_unstable();
     names.dedup();
     names
@@ -63,79 +62,149 @@ pub(super) fn claims(pod: &Pod<'_>) -> Vec<String> {
 
 pub(super) fn task_volumes(pod: &Pod<'_>) -> Vec<TaskVolume> {
     let lower = |name| match source(pod, name) {
-        Source::Task(volume) if volume.is_object() => Some(task_volume(pod.spec, volume)),
+        Source::Task(volume) if volume.is_set() => Some(task_volume(pod.spec, volume)),
         _ => None,
     };
     let volumes = mounted(pod).into_iter().filter_map(lower);
     volumes.chain(pod.account.volume()).collect()
 }
 
-fn task_volume(pod: &Value, volume: &Value) -> TaskVolume {
+fn task_volume(pod: k8s::PodSpec<'_>, volume: k8s::Volume<'_>) -> TaskVolume {
     let mut lowered = TaskVolume {
-        name: text(&volume["name"]).to_owned(),
+        name: volume.name().to_owned(),
         ..TaskVolume::default()
     };
-    let size = whole(&volume["emptyDir"]["sizeLimit"]).filter(|it| *it > 0);
+    let size = volume.empty_dir().size_limit().whole().filter(|it| *it > 0);
     lowered.size_bytes = size.map(i64::unsigned_abs);
-    lowered.memory = volume["emptyDir"]["medium"] == "Memory";
-    add_files(pod, volume, None, &mut lowered);
-    let projected = &volume["projected"];
-    for source in items(&projected["sources"]) {
-        add_files(pod, source, mode(&projected["defaultMode"]), &mut lowered);
+    lowered.memory = volume.empty_dir().medium() == "Memory";
+    if let Some(source) = FileSource::own(volume) {
+        add_keys(&mut lowered, source);
+    }
+    let downward = volume.downward_api();
+    add_downward_files(&mut lowered, pod, downward.items(), downward.default_mode());
+    // Of two files with one path, the later one stays.
+    let default_mode = volume.projected().default_mode();
+    for projection in volume.projected().sources() {
+        if let Some(source) = FileSource::projected(projection, default_mode) {
+            add_keys(&mut lowered, source);
+        }
+        add_downward_files(
+            &mut lowered,
+            pod,
+            projection.downward_api().items(),
+            default_mode,
+        );
+        if let Some(token) = projection.service_account_token().if_set() {
+            add_field(
+                &mut lowered,
+                token.path(),
+                PodField::Token,
+                mode(default_mode),
+            );
+        }
     }
     lowered
 }
 
-fn mode(value: &Value) -> Option<u32> {
-    value.as_u64().and_then(|it| (it & 0o777).try_into().ok())
+fn mode(bits: Option<i64>) -> u32 {
+    checked(bits.map(|it| it & 0o777)).unwrap_or(DEFAULT_MODE)
 }
 
-/// Adds the files of a volume, or of one source of a projected volume. They have the same fields.
-fn add_files(pod: &Value, holder: &Value, inherited: Option<u32>, volume: &mut TaskVolume) {
-    let mode_of = |source: &Value, item: &Value| {
-        let own = mode(&item["mode"]).or(mode(&source["defaultMode"]));
-        own.or(inherited).unwrap_or(DEFAULT_MODE)
-    };
-    for (name, kind) in [
-        ("configMap", FileKind::Config),
-        ("secret", FileKind::Secret),
-    ] {
-        let Some(source) = holder.get(name) else {
+/// A ConfigMap or Secret whose keys become the files of a volume.
+pub(crate) struct FileSource<'a> {
+    kind: FileKind,
+    pub(crate) name: &'a str,
+    optional: Option<bool>,
+    /// Without items, all keys are files.
+    pub(crate) items: k8s::List<'a, k8s::KeyToPath<'a>>,
+    default_mode: Option<i64>,
+}
+
+impl<'a> FileSource<'a> {
+    pub(crate) fn of_volume(volume: k8s::Volume<'a>) -> impl Iterator<Item = Self> {
+        let projections = volume.projected().sources();
+        let projected = projections.filter_map(|it| Self::projected(it, None));
+        Self::own(volume).into_iter().chain(projected)
+    }
+
+    fn own(volume: k8s::Volume<'a>) -> Option<Self> {
+        let config = volume.config_map().if_set().map(|it| Self {
+            kind: FileKind::Config,
+            name: it.name(),
+            optional: it.optional(),
+            items: it.items(),
+            default_mode: it.default_mode(),
+        });
+        config.or(volume.secret().if_set().map(|it| Self {
+            kind: FileKind::Secret,
+            name: it.secret_name(),
+            optional: it.optional(),
+            items: it.items(),
+            default_mode: it.default_mode(),
+        }))
+    }
+
+    fn projected(projection: k8s::VolumeProjection<'a>, default_mode: Option<i64>) -> Option<Self> {
+        let config = projection.config_map().if_set().map(|it| Self {
+            kind: FileKind::Config,
+            name: it.name(),
+            optional: it.optional(),
+            items: it.items(),
+            default_mode,
+        });
+        config.or(projection.secret().if_set().map(|it| Self {
+            kind: FileKind::Secret,
+            name: it.name(),
+            optional: it.optional(),
+            items: it.items(),
+            default_mode,
+        }))
+    }
+}
+
+fn add_keys(volume: &mut TaskVolume, source: FileSource<'_>) {
+    // An empty key and path mean all keys.
+    let all_keys = source.items.is_empty().then(k8s::KeyToPath::default);
+    for item in source.items.chain(all_keys) {
+        let from = reference(source.kind, source.name, item.key(), source.optional);
+        let mode = mode(item.mode().or(source.default_mode));
+        if is_root_ca(&from) {
+            let path = Some(item.path()).filter(|it| !it.is_empty());
+            add_field(
+                volume,
+                path.unwrap_or(ROOT_CA_KEY),
+                PodField::ClusterCa,
+                mode,
+            );
             continue;
-        };
-        // Without items, an empty key and path mean all keys.
-        let all = [Value::Null];
-        let listed = Some(items(&source["items"])).filter(|it| !it.is_empty());
-        for item in listed.unwrap_or(&all) {
-            let from = ValueRef {
-                key: text(&item["key"]).to_owned(),
-                ..reference(kind, source)
-            };
-            let path = text(&item["path"]);
-            let mode = mode_of(source, item);
-            if is_root_ca(&from) {
-                let path = if path.is_empty() { ROOT_CA_KEY } else { path };
-                add_field(volume, path, PodField::ClusterCa, mode);
-                continue;
-            }
-            let path = claim_path(volume, path);
-            volume.files.push(VolumeFile {
-                path,
-                from,
-                mode: Some(mode),
-                ..VolumeFile::default()
-            });
         }
+        let path = claim_path(volume, item.path());
+        volume.files.push(VolumeFile {
+            path,
+            from,
+            mode: Some(mode),
+            ..VolumeFile::default()
+        });
     }
-    let downward = &holder["downwardAPI"];
-    for item in items(&downward["items"]) {
-        if let Some(field) = downward_field(pod, &Value::Null, item) {
-            add_field(volume, text(&item["path"]), field, mode_of(downward, item));
+}
+
+fn add_downward_files(
+    volume: &mut TaskVolume,
+    pod: k8s::PodSpec<'_>,
+    files: k8s::List<'_, k8s::DownwardAPIVolumeFile<'_>>,
+    default_mode: Option<i64>,
+) {
+    for file in files {
+        let resource = file.resource_field_ref().if_set();
+        let resource = resource.map(|it| resource_field(pod, k8s::Container::default(), it));
+        if let Some(field) = resource.or_else(|| object_field(file.field_ref())) {
+            add_field(
+                volume,
+                file.path(),
+                field,
+                mode(file.mode().or(default_mode)),
+            );
         }
-    }
-    if let Some(token) = holder.get("serviceAccountToken") {
-        let mode = mode_of(token, token);
-        add_field(volume, text(&token["path"]), PodField::Token, mode);
     }
 }
 
@@ -155,26 +224,24 @@ fn claim_path(volume: &mut TaskVolume, path: &str) -> String {
     path
 }
 
-pub(super) fn mount(pod: &Pod<'_>, container: &Value, lowered: &mut TaskContainer) {
-    for mount in items(&container["volumeMounts"]) {
-        let name = text(&mount["name"]);
-        let is_expanded = !is_zero(&mount["subPathExpr"]);
-        let sub_path = relative(text(
-            &mount[if is_expanded {
-                "subPathExpr"
-            } else {
-                "subPath"
-            }],
-        ));
+pub(super) fn mount(pod: &Pod<'_>, container: k8s::Container<'_>, lowered: &mut TaskContainer) {
+    for mount in container.volume_mounts() {
+        let name = mount.name();
+        let is_expanded = !mount.sub_path_expr().is_empty();
+        let sub_path = relative(if is_expanded {
+            mount.sub_path_expr()
+        } else {
+            mount.sub_path()
+        });
         let mut engine = Mount {
             kind: Some("volume".to_owned()),
-            target: absolute(text(&mount["mountPath"])),
-            read_only: mount["readOnly"] == true,
+            target: absolute(mount.mount_path()),
+            read_only: mount.read_only(),
             ..Mount::default()
         };
         match source(pod, name) {
             Source::Task(volume) => {
-                let is_scratch = volume.get("emptyDir").or(volume.get("ephemeral")).is_some();
+                let is_scratch = volume.empty_dir().is_set() || volume.ephemeral().is_set();
                 lowered.options.volume_mounts.push(TaskVolumeMount {
                     name: name.to_owned(),
                     target: engine.target,
@@ -188,16 +255,13 @@ pub(super) fn mount(pod: &Pod<'_>, container: &Value, lowered: &mut TaskContaine
             Source::Claim { name, read_only } => {
                 engine.source = claim_volume(pod.namespace, name);
                 engine.read_only |= read_only;
-                let mut options = json!({"NoCopy": true});
-                if !sub_path.is_empty() {
+                engine.set_option(MountOption::NoCopy, true);
+                if is_expanded && !sub_path.is_empty() {
+                    engine.set_option(MountOption::VolumeSubpath, sub_path);
+                } else if !sub_path.is_empty() {
                     // The agent expands variables in every such path.
-                    options["Subpath"] = if is_expanded {
-                        sub_path.into()
-                    } else {
-                        sub_path.replace('$', "$$").into()
-                    };
+                    engine.set_option(MountOption::VolumeSubpath, sub_path.replace('$', "$$"));
                 }
-                engine.options.insert("VolumeOptions".to_owned(), options);
                 engine.set_pin(true);
             }
             Source::HostPath(host) => bind(&mut engine, host, mount, &sub_path),
@@ -207,33 +271,35 @@ pub(super) fn mount(pod: &Pod<'_>, container: &Value, lowered: &mut TaskContaine
     }
 }
 
-fn bind(engine: &mut Mount, host: &Value, mount: &Value, sub_path: &str) {
+fn bind(
+    engine: &mut Mount,
+    host: k8s::HostPathVolumeSource<'_>,
+    mount: k8s::VolumeMount<'_>,
+    sub_path: &str,
+) {
     engine.kind = Some("bind".to_owned());
-    engine.source = absolute(&format!("{}/{sub_path}", text(&host["path"])));
-    let mut options = json!({});
-    if matches!(text(&host["type"]), "" | "DirectoryOrCreate") || !sub_path.is_empty() {
-        options["CreateMountpoint"] = true.into();
+    engine.source = absolute(&format!("{}/{sub_path}", host.path()));
+    if matches!(host.type_(), None | Some("" | "DirectoryOrCreate")) || !sub_path.is_empty() {
+        engine.set_option(MountOption::CreateMountpoint, true);
     }
-    if mount["mountPropagation"] == "HostToContainer" {
-        options["Propagation"] = "rslave".into();
+    if mount.mount_propagation() == Some("HostToContainer") {
+        engine.set_option(MountOption::Propagation, "rslave");
     }
-    if mount["recursiveReadOnly"] == "Enabled" {
-        options["ReadOnlyForceRecursive"] = true.into();
-    }
-    if !is_zero(&options) {
-        engine.options.insert("BindOptions".to_owned(), options);
+    if mount.recursive_read_only() == Some("Enabled") {
+        engine.set_option(MountOption::ReadOnlyForceRecursive, true);
     }
 }
 
 /// Mounts an export as an anonymous volume, which leaves nothing behind on the node.
-fn export(engine: &mut Mount, nfs: &Value, sub_path: &str) {
-    engine.read_only |= nfs["readOnly"] == true;
-    let path = absolute(&format!("{}/{sub_path}", text(&nfs["path"])));
+fn export(engine: &mut Mount, nfs: k8s::NFSVolumeSource<'_>, sub_path: &str) {
+    engine.read_only |= nfs.read_only();
+    let path = absolute(&format!("{}/{sub_path}", nfs.path()));
     let options = json!({
         "type": "nfs",
-        "o": format!("addr={},nfsvers=4", text(&nfs["server"])),
+        "o": format!("addr={},nfsvers=4", nfs.server()),
         "device": format!(":{path}"),
     });
-    let options = json!({"NoCopy": true, "DriverConfig": {"Name": "local", "Options": options}});
-    engine.options.insert("VolumeOptions".to_owned(), options);
+    engine.set_option(MountOption::NoCopy, true);
+    engine.set_option(MountOption::DriverName, "local");
+    engine.set_option(MountOption::DriverOptions, options);
 }

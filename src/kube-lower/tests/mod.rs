@@ -11,6 +11,7 @@ mod workloads;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use swarmr_kube_model::json::{entries, items, text};
 use swarmr_kube_model::{Kind, Status, complete, prepare, prune, validate};
 use swarmr_spec::kubernetes::uid;
 use swarmr_spec::network::DEFAULT_POOL;
@@ -23,7 +24,7 @@ use swarmr_state::{
     Reply, Service, State,
 };
 
-use crate::json::{entries, items, name_of, namespace_of, text};
+use crate::json::{name_of, namespace_of};
 use crate::{Lowered, bootstrap, initial_objects};
 
 /// The namespace of the tests' objects.

@@ -1,6 +1,7 @@
 //! Translation of HorizontalPodAutoscalers to the autoscaling of their targets' services.
 
 use serde_json::Value;
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::{Kind, Status};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::{Autoscale, Bounds, ContainerRole};
@@ -9,17 +10,19 @@ use swarmr_spec::service::Resources;
 use swarmr_spec::validate::MAX_REPLICAS;
 
 use super::{SCALABLE, Subject, replicated, stored, update};
-use crate::json::{items, name_of, seconds, text, whole};
+use crate::json::{name_of, seconds};
 use crate::lowering::Lowering;
 use crate::pod::resources::nano_cpus;
 
 const MAX_PERCENT: u64 = 1_000;
 
 fn targets(autoscaler: &Value, kind: WorkloadKind, name: &str) -> bool {
-    let target = &autoscaler["spec"]["scaleTargetRef"];
-    let version = text(&target["apiVersion"]);
-    target["name"] == name
-        && target["kind"] == kind.to_string()
+    let target = k8s::HorizontalPodAutoscaler::new(autoscaler)
+        .spec()
+        .scale_target_ref();
+    let version = target.api_version();
+    target.name() == name
+        && target.kind() == kind.to_string()
         && (version.is_empty() || version.starts_with("apps/"))
 }
 
@@ -36,11 +39,13 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
         }
     }
     if let Some(autoscaler) = lowering.object.filter(|_| !has_target) {
-        let target = &autoscaler["spec"]["scaleTargetRef"];
+        let target = k8s::HorizontalPodAutoscaler::new(autoscaler)
+            .spec()
+            .scale_target_ref();
         lowering.notice(format!(
             "nothing is scaled until the Kubernetes API has a Deployment or StatefulSet {}; \
              for a Swarm service, use swarmr service update --autoscale",
-            text(&target["name"])
+            target.name()
         ));
     }
     Ok(())
@@ -55,22 +60,22 @@ pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &m
         return;
     };
     let name = name_of(autoscaler);
-    let own = &autoscaler["spec"];
+    let own = k8s::HorizontalPodAutoscaler::new(autoscaler).spec();
     let target = format!("{} {}", subject.kind, subject.name());
     if autoscalers.len() > 1 {
         lowering.notice(format!(
             "{target} has several HorizontalPodAutoscalers, of which only {name} applies"
         ));
     }
-    let bound = |name: &str| own[name].as_u64().unwrap_or(1).clamp(1, MAX_REPLICAS);
+    let bound = |replicas| checked(replicas).unwrap_or(1).clamp(1, MAX_REPLICAS);
     let bounds = Bounds {
-        min: bound("minReplicas"),
-        max: bound("maxReplicas"),
+        min: bound(own.min_replicas()),
+        max: bound(own.max_replicas()),
     };
     spec.mode = replicated(bounds.nearest(replicas));
     let mut percent = |resource: &str, amount: fn(&Resources) -> i64| {
-        let metrics = items(&own["metrics"]).iter().map(|it| &it["resource"]);
-        let mut metrics = metrics.filter(|it| it["name"] == resource).peekable();
+        let metrics = own.metrics().map(|it| it.resource());
+        let mut metrics = metrics.filter(|it| it.name() == resource).peekable();
         metrics.peek()?;
         let Some(requested) = requested(spec, amount) else {
             lowering.notice(format!(
@@ -86,7 +91,7 @@ pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &m
         cpu_percent: percent("cpu", |it| it.nano_cpus),
         memory_percent: percent("memory", |it| it.memory_bytes),
         of_reservation: true,
-        scale_down_after: seconds(&own["behavior"]["scaleDown"]["stabilizationWindowSeconds"]),
+        scale_down_after: seconds(own.behavior().scale_down().stabilization_window_seconds()),
         ..Autoscale::default()
     };
     if !autoscale.targets().is_empty() {
@@ -105,13 +110,13 @@ fn requested(spec: &ServiceSpec, amount: fn(&Resources) -> i64) -> Option<i64> {
     })
 }
 
-fn percent_of(metric: &Value, requested: i64) -> Option<u64> {
-    let target = &metric["target"];
-    let absolute = match text(&metric["name"]) {
-        "cpu" => nano_cpus(&target["averageValue"]),
-        _ => whole(&target["averageValue"]),
+fn percent_of(metric: k8s::ResourceMetricSource<'_>, requested: i64) -> Option<u64> {
+    let target = metric.target();
+    let absolute = match metric.name() {
+        "cpu" => nano_cpus(target.average_value()),
+        _ => target.average_value().whole(),
     };
     let absolute = absolute.map(|it| (it.saturating_mul(100) / requested).unsigned_abs());
-    let percent = target["averageUtilization"].as_u64().or(absolute)?;
+    let percent = checked::<u64>(target.average_utilization()).or(absolute)?;
     Some(percent.clamp(1, MAX_PERCENT))
 }

@@ -1,6 +1,7 @@
 //! Pods that belong to no workload. Each is a service with one task, which is never replaced.
 
 use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Status, complete};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::ReplaceAfter;
@@ -8,7 +9,7 @@ use swarmr_spec::kubernetes::JobLimits;
 
 use super::{Subject, references, replicated};
 use crate::cluster::limit_range;
-use crate::json::{changes, labels, seconds};
+use crate::json::{changes, seconds};
 use crate::lowering::Lowering;
 use crate::pod::account::Account;
 
@@ -20,29 +21,24 @@ pub(crate) fn admit(lowering: &mut Lowering<'_>, pod: &mut Value) -> Result<(), 
         return check_unchanged(lowering, stored.json(), pod);
     }
     let namespace = lowering.namespace.clone();
-    let spec = &mut pod["spec"];
-    limit_range::apply_to_pod(lowering, &namespace, spec).map_err(|why| lowering.forbidden(why))?;
-    let account = Value::from(Account::name_in(spec));
-    spec["serviceAccountName"] = account.clone();
-    spec["serviceAccount"] = account;
-    let class = references::priority_class(lowering, spec).unwrap_or_default();
-    for (name, value, default) in [
-        ("priorityClassName", &class["metadata"]["name"], Value::Null),
-        ("priority", &class["value"], 0.into()),
-        (
-            "preemptionPolicy",
-            &class["preemptionPolicy"],
-            "PreemptLowerPriority".into(),
-        ),
-    ] {
-        let value = if value.is_null() {
-            default
-        } else {
-            value.clone()
-        };
-        if spec[name].is_null() && !value.is_null() {
-            spec[name] = value;
-        }
+    let mut pod = k8s::Pod::edit(pod);
+    let mut spec = pod.spec();
+    limit_range::apply_to_pod(lowering, &namespace, spec.json())
+        .map_err(|why| lowering.forbidden(why.to_string()))?;
+    let written = k8s::PodSpec::new(spec.json());
+    let account = Account::name_in(written).to_owned();
+    let class = references::priority_class(lowering, written).unwrap_or_default();
+    let class = k8s::PriorityClass::new(&class);
+    let names_class = !written.priority_class_name().is_empty();
+    let priority = written.priority().or(class.value()).unwrap_or(0);
+    let policy = written.preemption_policy().or(class.preemption_policy());
+    let policy = policy.unwrap_or("PreemptLowerPriority").to_owned();
+    spec.service_account_name().set(account.as_str());
+    spec.service_account().set(account);
+    spec.priority().set(priority);
+    spec.preemption_policy().set(policy);
+    if class.is_set() && !names_class {
+        spec.priority_class_name().set(class.metadata().name());
     }
     Ok(())
 }
@@ -50,7 +46,10 @@ pub(crate) fn admit(lowering: &mut Lowering<'_>, pod: &mut Value) -> Result<(), 
 fn check_unchanged(lowering: &Lowering<'_>, mut stored: Value, pod: &Value) -> Result<(), Status> {
     // A newer release may fill in more defaults than the one that stored it.
     complete(Kind::Pod.resource(), &mut stored, None);
-    let changed = changes(&stored["spec"], &pod["spec"]);
+    let changed = changes(
+        k8s::Object::new(&stored).spec(),
+        k8s::Object::new(pod).spec(),
+    );
     match changed.into_iter().find(|(name, _)| *name != DEADLINE) {
         Some((name, _)) => Err(lowering.refused(
             format!("spec.{name}"),
@@ -65,18 +64,21 @@ pub(super) fn apply(
     subject: &Subject<'_>,
     spec: &mut ServiceSpec,
 ) -> Result<(), Status> {
-    let metadata = &subject.object["metadata"];
+    let metadata = subject.metadata();
     spec.mode = replicated(1);
-    spec.labels = labels(&metadata["labels"]);
+    spec.labels = metadata.labels().to_labels();
     let extension = spec.swarmr.get_or_insert_default();
     extension.replace_after = Some(ReplaceAfter::Never);
     if let Some(workload) = &mut extension.kubernetes {
-        workload.annotations = labels(&metadata["annotations"]);
-        workload.job = seconds(&subject.spec()[DEADLINE]).map(|deadline| JobLimits {
-            backoff_limit: u64::MAX,
-            deadline: Some(deadline),
-            indexed: false,
-        });
+        workload.annotations = metadata.annotations().to_labels();
+        workload.job =
+            seconds(subject.template().spec().active_deadline_seconds()).map(|deadline| {
+                JobLimits {
+                    backoff_limit: u64::MAX,
+                    deadline: Some(deadline),
+                    indexed: false,
+                }
+            });
     }
     match lowering
         .state

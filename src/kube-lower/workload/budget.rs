@@ -1,6 +1,7 @@
 //! Translation of PodDisruptionBudgets to the budgets of the services that they select.
 
 use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Status, selector};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::DisruptionBudget;
@@ -11,7 +12,8 @@ use crate::lowering::Lowering;
 
 /// A missing selector matches no pod, and an empty one matches all.
 fn selects(budget: &Value, spec: &ServiceSpec) -> bool {
-    let selector = budget["spec"].get("selector").map(selector::from_json);
+    let selector = k8s::PodDisruptionBudget::new(budget).spec().selector();
+    let selector = selector.if_set().map(selector::from_json);
     let labels = &spec.task_template.container_spec.labels;
     matches!(selector, Some(Ok(selector)) if selector.matches_labels(labels))
 }
@@ -37,9 +39,10 @@ pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &m
     let budgets = objects
         .iter()
         .filter(|it| selects(it, spec))
+        .map(k8s::PodDisruptionBudget::new)
         .map(|it| DisruptionBudget {
-            min_available: amount(&it["spec"]["minAvailable"]),
-            max_unavailable: amount(&it["spec"]["maxUnavailable"]),
+            min_available: amount(it.spec().min_available()),
+            max_unavailable: amount(it.spec().max_unavailable()),
             ..DisruptionBudget::default()
         });
     let replicas = spec.replicas().unwrap_or(0);

@@ -3,44 +3,39 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Status};
 use swarmr_spec::kubernetes::{WorkloadKind, claim_volume};
 use swarmr_state::{Document, DocumentKey, Service, State};
 
 use super::service_of;
 use crate::cluster::storage;
-use crate::json::{entries, items, name_of, namespace_of, text};
 use crate::lowering::Lowering;
 
 /// The most claims of one StatefulSet that one call returns, so that a large one starves no other.
 const MAX_MISSING: usize = 100;
-const RETENTION: &str = "persistentVolumeClaimRetentionPolicy";
 /// The annotation of a claim that is deleted when its pod is scaled away. Its value is the UID of the
 /// StatefulSet. The name alone would also match claims that were retained, or never used.
 pub const SCALED_WITH: &str = "swarmr.io/scaled-with";
 
-fn templates(set: &Value) -> &[Value] {
-    items(&set["spec"]["volumeClaimTemplates"])
-}
-
 /// Returns the start of the names of a template's claims. The ordinal follows.
-fn prefix(set: &Value, template: &Value) -> String {
-    format!("{}-{}-", name_of(template), name_of(set))
+fn prefix(set: k8s::StatefulSet<'_>, template: k8s::PersistentVolumeClaim<'_>) -> String {
+    format!("{}-{}-", template.metadata().name(), set.metadata().name())
 }
 
 /// Returns each claim template's volume name, and the placeholder for the name of a pod's claim.
-pub(super) fn of_pods(set: &Value) -> Vec<(String, String)> {
-    let names = |it: &Value| {
+pub(super) fn of_pods(set: k8s::StatefulSet<'_>) -> Vec<(String, String)> {
+    let names = |it: k8s::PersistentVolumeClaim<'_>| {
         (
-            name_of(it).to_owned(),
+            it.metadata().name().to_owned(),
             prefix(set, it) + "{{.Task.Ordinal}}",
         )
     };
-    templates(set).iter().map(names).collect()
+    set.spec().volume_claim_templates().map(names).collect()
 }
 
-fn ordinal(set: &Value, claim: &str) -> Option<u64> {
-    templates(set).iter().find_map(|template| {
+fn ordinal(set: k8s::StatefulSet<'_>, claim: &str) -> Option<u64> {
+    set.spec().volume_claim_templates().find_map(|template| {
         let digits = claim.strip_prefix(&prefix(set, template))?;
         digits
             .parse()
@@ -49,8 +44,18 @@ fn ordinal(set: &Value, claim: &str) -> Option<u64> {
     })
 }
 
-fn deletes(set: &Value, when: &str) -> bool {
-    set["spec"][RETENTION][when] == "Delete"
+fn deletes_when_scaled(set: k8s::StatefulSet<'_>) -> bool {
+    set.spec()
+        .persistent_volume_claim_retention_policy()
+        .when_scaled()
+        == "Delete"
+}
+
+fn deletes_when_deleted(set: k8s::StatefulSet<'_>) -> bool {
+    set.spec()
+        .persistent_volume_claim_retention_policy()
+        .when_deleted()
+        == "Delete"
 }
 
 fn live_sets(state: &State) -> impl Iterator<Item = (Value, &Service)> {
@@ -67,61 +72,79 @@ fn live_sets(state: &State) -> impl Iterator<Item = (Value, &Service)> {
 pub fn missing_claims(state: &State) -> Vec<Value> {
     let mut missing = Vec::new();
     for (set, service) in live_sets(state) {
+        let set = k8s::StatefulSet::new(&set);
         let ordinals = 0..service.spec.replicas().unwrap_or(0);
-        let wanted =
-            ordinals.flat_map(|ordinal| templates(&set).iter().map(move |it| (it, ordinal)));
+        let wanted = ordinals.flat_map(|ordinal| {
+            set.spec()
+                .volume_claim_templates()
+                .map(move |it| (it, ordinal))
+        });
         let absent = wanted.filter_map(|(template, ordinal)| {
-            let name = format!("{}{ordinal}", prefix(&set, template));
-            let key =
-                DocumentKey::new(Kind::PersistentVolumeClaim.key(), namespace_of(&set), &name);
+            let name = format!("{}{ordinal}", prefix(set, template));
+            let key = DocumentKey::new(
+                Kind::PersistentVolumeClaim.key(),
+                set.metadata().namespace(),
+                &name,
+            );
             state
                 .document(&key)
                 .is_none()
-                .then(|| claim(&set, template, &name))
+                .then(|| claim(set, template, &name))
         });
         missing.extend(absent.take(MAX_MISSING));
     }
     missing
 }
 
-fn claim(set: &Value, template: &Value, name: &str) -> Value {
-    let mut metadata = json!({"name": name, "namespace": namespace_of(set)});
-    let selected = entries(&set["spec"]["selector"]["matchLabels"]);
-    for (key, value) in entries(&template["metadata"]["labels"]).chain(selected) {
-        metadata["labels"][key] = value.clone();
-    }
-    if let Some(annotations) = template["metadata"].get("annotations") {
-        metadata["annotations"] = annotations.clone();
-    }
-    if deletes(set, "whenScaled") {
-        metadata["annotations"][SCALED_WITH] = set["metadata"]["uid"].clone();
-    }
-    if deletes(set, "whenDeleted") {
-        metadata["ownerReferences"] = json!([{
-            "apiVersion": "apps/v1",
-            "kind": "StatefulSet",
-            "name": name_of(set),
-            "uid": set["metadata"]["uid"],
-            "controller": true,
-            "blockOwnerDeletion": true,
-        }]);
-    }
-    json!({
+fn claim(set: k8s::StatefulSet<'_>, template: k8s::PersistentVolumeClaim<'_>, name: &str) -> Value {
+    let mut claim = json!({
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
-        "metadata": metadata,
-        "spec": template["spec"],
-    })
+        "metadata": {"name": name, "namespace": set.metadata().namespace()},
+        "spec": template.spec().json(),
+    });
+    let mut edit = k8s::Object::edit(&mut claim);
+    let mut metadata = edit.metadata();
+    let selected = set.spec().selector().match_labels().iter();
+    for (key, value) in template.metadata().labels().iter().chain(selected) {
+        metadata.labels().insert(key, value);
+    }
+    for (key, value) in template.metadata().annotations().iter() {
+        metadata.annotations().insert(key, value);
+    }
+    if deletes_when_scaled(set) {
+        metadata
+            .annotations()
+            .insert(SCALED_WITH, set.metadata().uid());
+    }
+    if deletes_when_deleted(set) {
+        metadata.owner_references().push(json!({
+            "apiVersion": "apps/v1",
+            "kind": "StatefulSet",
+            "name": set.metadata().name(),
+            "uid": set.metadata().uid(),
+            "controller": true,
+            "blockOwnerDeletion": true,
+        }));
+    }
+    claim
 }
 
 /// Returns the claims whose names are those of a StatefulSet's, and whether a pod needs each.
-fn claims_of<'a>(state: &'a State, set: &Value, service: &Service) -> Vec<(&'a Document, bool)> {
+fn claims_of<'a>(
+    state: &'a State,
+    set: k8s::StatefulSet<'_>,
+    service: &Service,
+) -> Vec<(&'a Document, bool)> {
     let replicas = service.spec.replicas().unwrap_or(0);
     let live = state.tasks_of(service.id).filter(|it| !it.has_ended());
     let slots = BTreeSet::from_iter(live.filter_map(|it| it.slot.number()));
-    let name = name_of(set);
+    let name = set.metadata().name();
     let mut claims = Vec::new();
-    for claim in state.documents(Kind::PersistentVolumeClaim.key(), Some(namespace_of(set))) {
+    for claim in state.documents(
+        Kind::PersistentVolumeClaim.key(),
+        Some(set.metadata().namespace()),
+    ) {
         if !claim.content.deleting
             && claim.key.name.contains(name)
             && let Some(number) = ordinal(set, &claim.key.name)
@@ -133,10 +156,11 @@ fn claims_of<'a>(state: &'a State, set: &Value, service: &Service) -> Vec<(&'a D
     claims
 }
 
-fn is_scaled_with(claim: &Document, set: &Value) -> bool {
+fn is_scaled_with(claim: &Document, set: k8s::StatefulSet<'_>) -> bool {
     // This runs often, so most claims are ruled out without parsing them.
     String::from_utf8_lossy(claim.content.body.expose()).contains(SCALED_WITH)
-        && claim.json()["metadata"]["annotations"][SCALED_WITH] == set["metadata"]["uid"]
+        && k8s::metadata(&claim.json()).annotations().find(SCALED_WITH)
+            == Some(set.metadata().uid())
 }
 
 /// Returns the claims whose [`SCALED_WITH`] contradicts the retention policy, each with the right
@@ -144,10 +168,11 @@ fn is_scaled_with(claim: &Document, set: &Value) -> bool {
 pub fn outdated_claims(state: &State) -> Vec<(DocumentKey, Value)> {
     let mut outdated = Vec::new();
     for (set, service) in live_sets(state) {
-        let is_deleted = deletes(&set, "whenScaled");
-        for (claim, is_needed) in claims_of(state, &set, service) {
-            let value = match (is_deleted, is_scaled_with(claim, &set)) {
-                (true, false) if is_needed => set["metadata"]["uid"].clone(),
+        let set = k8s::StatefulSet::new(&set);
+        let is_deleted = deletes_when_scaled(set);
+        for (claim, is_needed) in claims_of(state, set, service) {
+            let value = match (is_deleted, is_scaled_with(claim, set)) {
+                (true, false) if is_needed => set.metadata().uid().into(),
                 (false, true) => Value::Null,
                 _ => continue,
             };
@@ -168,9 +193,13 @@ fn is_shared(state: &State, claim: &Document, own: &Service) -> bool {
 /// Returns the claims of pods that are gone after a scale-down, if the retention policy deletes them.
 pub fn surplus_claims(state: &State) -> Vec<DocumentKey> {
     let mut surplus = Vec::new();
-    for (set, service) in live_sets(state).filter(|(set, _)| deletes(set, "whenScaled")) {
-        for (claim, is_needed) in claims_of(state, &set, service) {
-            if !is_needed && is_scaled_with(claim, &set) && !is_shared(state, claim, service) {
+    for (set, service) in live_sets(state) {
+        let set = k8s::StatefulSet::new(&set);
+        if !deletes_when_scaled(set) {
+            continue;
+        }
+        for (claim, is_needed) in claims_of(state, set, service) {
+            if !is_needed && is_scaled_with(claim, set) && !is_shared(state, claim, service) {
                 surplus.push(claim.key.clone());
             }
         }
@@ -179,11 +208,14 @@ pub fn surplus_claims(state: &State) -> Vec<DocumentKey> {
 }
 
 /// Refuses a new StatefulSet whose claims would be refused, because its pods would wait forever.
-pub(super) fn check_classes(lowering: &mut Lowering<'_>, set: &Value) -> Result<(), Status> {
+pub(super) fn check_classes(
+    lowering: &mut Lowering<'_>,
+    set: k8s::StatefulSet<'_>,
+) -> Result<(), Status> {
     if lowering.stored().is_some() {
         return Ok(());
     }
-    for (index, template) in templates(set).iter().enumerate() {
+    for (index, template) in set.spec().volume_claim_templates().enumerate() {
         let path = format!("spec.volumeClaimTemplates[{index}].spec.storageClassName");
         storage::check_class(lowering, template, &path)?;
     }
@@ -192,16 +224,22 @@ pub(super) fn check_classes(lowering: &mut Lowering<'_>, set: &Value) -> Result<
 
 /// A claim is deleted with its StatefulSet if that owns it. Reports a change of `whenDeleted` that
 /// contradicts the existing claims.
-pub(super) fn check_retention(lowering: &mut Lowering<'_>, set: &Value) -> Result<(), Status> {
-    let deletes_claims = deletes(set, "whenDeleted");
+pub(super) fn check_retention(
+    lowering: &mut Lowering<'_>,
+    set: k8s::StatefulSet<'_>,
+) -> Result<(), Status> {
+    let deletes_claims = deletes_when_deleted(set);
     let deleted_claims = lowering
         .stored()
-        .is_some_and(|it| deletes(&it.json(), "whenDeleted"));
+        .is_some_and(|it| deletes_when_deleted(k8s::StatefulSet::new(&it.json())));
     if deletes_claims == deleted_claims {
         return Ok(());
     }
-    let uid = text(&set["metadata"]["uid"]);
-    let claims = lowering.stored_documents(Kind::PersistentVolumeClaim.key(), namespace_of(set));
+    let uid = set.metadata().uid();
+    let claims = lowering.stored_documents(
+        Kind::PersistentVolumeClaim.key(),
+        set.metadata().namespace(),
+    );
     let contradicting = claims.into_iter().find(|claim| {
         let is_owned = claim.content.owners.iter().any(|it| it == uid);
         ordinal(set, &claim.key.name).is_some() && is_owned != deletes_claims
@@ -212,7 +250,7 @@ pub(super) fn check_retention(lowering: &mut Lowering<'_>, set: &Value) -> Resul
         )),
         Some(name) => {
             return Err(lowering.refused(
-                format!("spec.{RETENTION}.whenDeleted"),
+                "spec.persistentVolumeClaimRetentionPolicy.whenDeleted",
                 format!("claim {name} would still be deleted with the StatefulSet; remove its ownerReferences first"),
             ));
         }

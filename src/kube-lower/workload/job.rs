@@ -1,6 +1,6 @@
 //! The settings of Jobs and CronJobs, and the expiry of finished Jobs.
 
-use serde_json::Value;
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_spec::extension::{PodField, Variable, VariableValue};
 use swarmr_spec::kubernetes::{JobLimits, WorkloadKind};
 use swarmr_spec::schedule::Concurrency;
@@ -9,7 +9,7 @@ use swarmr_spec::{Mode, Nanos, Schedule, ServiceSpec, Timestamp};
 use swarmr_state::{Document, DocumentKey, State};
 
 use super::{Subject, service_of};
-use crate::json::{seconds, text};
+use crate::json::seconds;
 
 const DEFAULT_BACKOFF_LIMIT: u64 = 6;
 /// How late a CronJob without a starting deadline may start a Job.
@@ -19,26 +19,25 @@ const INDEX_LABEL: &str = "batch.kubernetes.io/job-completion-index";
 
 pub(super) fn apply(subject: &Subject<'_>, spec: &mut ServiceSpec) {
     let is_scheduled = subject.kind == WorkloadKind::CronJob;
+    let cron_job = k8s::CronJob::new(subject.object).spec();
     // The Job in a CronJob's template has no defaults filled in.
     let job = if is_scheduled {
-        &subject.spec()["jobTemplate"]["spec"]
+        cron_job.job_template().spec()
     } else {
-        subject.spec()
+        k8s::Job::new(subject.object).spec()
     };
-    let parallelism = job["parallelism"].as_u64().unwrap_or(1);
+    let parallelism = checked::<u64>(job.parallelism()).unwrap_or(1);
     spec.mode = Mode::ReplicatedJob(ReplicatedJob {
         max_concurrent: Some(parallelism),
-        total_completions: Some(job["completions"].as_u64().unwrap_or(parallelism.max(1))),
+        total_completions: Some(checked::<u64>(job.completions()).unwrap_or(parallelism.max(1))),
     });
-    let indexed = job["completionMode"] == "Indexed";
+    let indexed = job.completion_mode() == Some("Indexed");
     let extension = spec.swarmr.get_or_insert_default();
-    extension.schedule = is_scheduled.then(|| schedule(subject.spec()));
+    extension.schedule = is_scheduled.then(|| schedule(cron_job));
     if let Some(workload) = &mut extension.kubernetes {
         workload.job = Some(JobLimits {
-            backoff_limit: job["backoffLimit"]
-                .as_u64()
-                .unwrap_or(DEFAULT_BACKOFF_LIMIT),
-            deadline: seconds(&job["activeDeadlineSeconds"]),
+            backoff_limit: checked::<u64>(job.backoff_limit()).unwrap_or(DEFAULT_BACKOFF_LIMIT),
+            deadline: seconds(job.active_deadline_seconds()),
             indexed,
         });
     }
@@ -57,20 +56,23 @@ pub(super) fn apply(subject: &Subject<'_>, spec: &mut ServiceSpec) {
     }
 }
 
-fn schedule(cron_job: &Value) -> Schedule {
-    let limits = ["successfulJobsHistoryLimit", "failedJobsHistoryLimit"];
-    let history: u64 = limits.iter().filter_map(|it| cron_job[it].as_u64()).sum();
+fn schedule(cron_job: k8s::CronJobSpec<'_>) -> Schedule {
+    let limits = [
+        cron_job.successful_jobs_history_limit(),
+        cron_job.failed_jobs_history_limit(),
+    ];
+    let history: u64 = limits.into_iter().filter_map(checked::<u64>).sum();
     Schedule {
-        cron: text(&cron_job["schedule"]).replace('?', "*"),
-        time_zone: text(&cron_job["timeZone"]).to_owned(),
-        concurrency: match text(&cron_job["concurrencyPolicy"]) {
+        cron: cron_job.schedule().replace('?', "*"),
+        time_zone: cron_job.time_zone().unwrap_or_default().to_owned(),
+        concurrency: match cron_job.concurrency_policy() {
             "Forbid" => Concurrency::Forbid,
             "Replace" => Concurrency::Replace,
             _ => Concurrency::Allow,
         },
-        missed_window: Some(seconds(&cron_job["startingDeadlineSeconds"]).unwrap_or(MISSED_WINDOW)),
+        missed_window: Some(seconds(cron_job.starting_deadline_seconds()).unwrap_or(MISSED_WINDOW)),
         history_runs: Some(history.clamp(1, Schedule::MOST_HISTORY_RUNS)),
-        suspended: cron_job["suspend"] == true,
+        suspended: cron_job.suspend() == Some(true),
         ..Schedule::default()
     }
 }
@@ -84,7 +86,14 @@ pub fn expired_jobs(state: &State, now: Timestamp) -> Vec<DocumentKey> {
             .runs()
             .next_back()?;
         let ended_at = run.end.as_ref()?.at;
-        Some(ended_at + seconds(&document.json()["spec"]["ttlSecondsAfterFinished"])?)
+        Some(
+            ended_at
+                + seconds(
+                    k8s::Job::new(&document.json())
+                        .spec()
+                        .ttl_seconds_after_finished(),
+                )?,
+        )
     };
     let jobs = state.documents(WorkloadKind::Job.resource(), None);
     jobs.filter(|it| !it.content.deleting && expiry(it).is_some_and(|at| at <= now))

@@ -14,6 +14,7 @@ mod template;
 use std::sync::Arc;
 
 use serde_json::Value;
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::{Kind, Status};
 use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::namespace::qualify;
@@ -23,7 +24,7 @@ use swarmr_spec::{Mode, ServiceId, ServiceSpec};
 use swarmr_state::command::ServiceChange;
 use swarmr_state::{Document, Op, Service, State};
 
-use crate::json::{is_deleting, lookup, name_of, namespace_of};
+use crate::json::{name_of, namespace_of};
 use crate::lowering::Lowering;
 use crate::problems;
 
@@ -50,6 +51,19 @@ pub(crate) fn kind_of(kind: Kind) -> Option<WorkloadKind> {
     KINDS.iter().find(|it| it.0 == kind).map(|it| it.1)
 }
 
+/// Returns the part of a workload that has the pods' `metadata` and `spec`.
+pub(crate) fn template_of(kind: Kind, object: &Value) -> k8s::PodTemplateSpec<'_> {
+    match kind {
+        Kind::Pod => k8s::PodTemplateSpec::new(object),
+        Kind::CronJob => k8s::CronJob::new(object)
+            .spec()
+            .job_template()
+            .spec()
+            .template(),
+        _ => k8s::Workload::new(object).spec().template(),
+    }
+}
+
 /// A workload's object, with its service unless that is about to be created.
 struct Subject<'a> {
     kind: WorkloadKind,
@@ -66,8 +80,12 @@ impl Subject<'_> {
         namespace_of(self.object)
     }
 
-    fn spec(&self) -> &Value {
-        &self.object["spec"]
+    fn metadata(&self) -> k8s::ObjectMeta<'_> {
+        k8s::metadata(self.object)
+    }
+
+    fn is_paused(&self) -> bool {
+        k8s::Deployment::new(self.object).spec().paused()
     }
 
     fn pod_path(&self) -> &'static str {
@@ -78,10 +96,8 @@ impl Subject<'_> {
         }
     }
 
-    /// Returns the object that has the pods' `metadata` and `spec`.
-    fn template(&self) -> &Value {
-        let path = self.pod_path().strip_suffix(".spec");
-        path.map_or(self.object, |path| lookup(self.object, path))
+    fn template(&self) -> k8s::PodTemplateSpec<'_> {
+        template_of(self.resource().kind, self.object)
     }
 
     fn resource(&self) -> &'static swarmr_kube_model::Resource {
@@ -109,7 +125,13 @@ impl Stored<'_> {
             object: &self.document.json(),
             service: None,
         };
-        subject.template().clone()
+        subject.template().json().clone()
+    }
+
+    /// Returns the template of the service, which lags behind that of a paused Deployment.
+    pub(crate) fn running_template(&self) -> Value {
+        let workload = self.service.spec.workload();
+        serde_json::from_str(workload.map_or("", |it| &it.template)).unwrap_or_default()
     }
 
     /// Names it for messages.
@@ -154,7 +176,7 @@ pub(crate) fn write(
 ) -> Result<(), Status> {
     let document = lowering.stored();
     let service = document.and_then(|it| service_of(lowering.state, it));
-    if service.is_none() && is_deleting(object) {
+    if service.is_none() && k8s::metadata(object).is_deleting() {
         lowering.lowered.service = document.and_then(|it| it.content.service);
         return Ok(());
     }
@@ -164,10 +186,10 @@ pub(crate) fn write(
         service: service.map(Arc::as_ref),
     };
     if kind == WorkloadKind::StatefulSet {
-        claims::check_classes(lowering, object)?;
-        claims::check_retention(lowering, object)?;
+        claims::check_classes(lowering, k8s::StatefulSet::new(object))?;
+        claims::check_retention(lowering, k8s::StatefulSet::new(object))?;
     }
-    let replicas = object["spec"]["replicas"].as_u64();
+    let replicas = checked(k8s::Workload::new(object).spec().replicas());
     lowering.lowered.service = Some(reconcile(lowering, &subject, replicas)?);
     Ok(())
 }
@@ -220,8 +242,7 @@ fn reconcile(
         Vec::new()
     };
     if !problems.is_empty() {
-        let errors =
-            problems::of_service(&problems, &subject.template()["spec"], subject.pod_path());
+        let errors = problems::of_service(&problems, subject.template().spec(), subject.pod_path());
         return Err(Status::invalid(subject.resource(), subject.name(), errors));
     }
     let actions = rollout::actions(subject, &spec);

@@ -1,12 +1,12 @@
 //! The ServiceAccounts and PriorityClasses that pods refer to by name.
 
 use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Status};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::kubernetes::WorkloadKind;
 
-use super::{Stored, Subject, TEMPLATED, stored, update};
-use crate::json::text;
+use super::{Subject, TEMPLATED, stored, update};
 use crate::lowering::Lowering;
 use crate::pod::account::{Account, DEFAULT_ACCOUNT, has_token};
 
@@ -14,13 +14,16 @@ use crate::pod::account::{Account, DEFAULT_ACCOUNT, has_token};
 pub(super) fn account(
     lowering: &mut Lowering<'_>,
     subject: &Subject<'_>,
-    pod: &Value,
+    pod: k8s::PodSpec<'_>,
 ) -> Result<Option<Account>, Status> {
     let namespace = subject.namespace();
     let name = Account::name_in(pod);
     let found = lowering.find(Kind::ServiceAccount, namespace, name);
     if found.is_some() || name == DEFAULT_ACCOUNT {
-        return Ok(Some(Account::new(pod, &found.unwrap_or_default())));
+        return Ok(Some(Account::new(
+            pod,
+            k8s::ServiceAccount::new(&found.unwrap_or_default()),
+        )));
     }
     match (subject.kind, subject.service) {
         (WorkloadKind::Pod, None) => Err(subject.forbidden(format!(
@@ -49,8 +52,11 @@ pub(crate) fn account_written(lowering: &mut Lowering<'_>) -> Result<(), Status>
             continue;
         }
         let account = Account::new(
-            &running_pod(&workload),
-            lowering.object.unwrap_or(&Value::Null),
+            k8s::PodTemplateSpec::new(&workload.running_template()).spec(),
+            lowering
+                .object
+                .map(k8s::ServiceAccount::new)
+                .unwrap_or_default(),
         );
         if account.is_applied_to(spec) {
             continue;
@@ -81,24 +87,13 @@ pub(crate) fn account_written(lowering: &mut Lowering<'_>) -> Result<(), Status>
     Ok(())
 }
 
-/// Returns the pod spec of a workload's service, which lags behind a paused Deployment's.
-fn running_pod(workload: &Stored<'_>) -> Value {
-    let template = workload
-        .service
-        .spec
-        .workload()
-        .map_or("", |it| &it.template);
-    let template: Value = serde_json::from_str(template).unwrap_or_default();
-    template["spec"].clone()
-}
-
 /// Returns the class that a pod names, or else the global default with the lowest value.
-pub(super) fn priority_class(lowering: &mut Lowering<'_>, pod: &Value) -> Option<Value> {
-    match text(&pod["priorityClassName"]) {
+pub(super) fn priority_class(lowering: &mut Lowering<'_>, pod: k8s::PodSpec<'_>) -> Option<Value> {
+    match pod.priority_class_name() {
         "" => {
             let classes = lowering.objects(Kind::PriorityClass, "").into_iter();
-            let defaults = classes.filter(|it| it["globalDefault"] == true);
-            defaults.min_by_key(|it| it["value"].as_i64())
+            let defaults = classes.filter(|it| k8s::PriorityClass::new(it).global_default());
+            defaults.min_by_key(|it| k8s::PriorityClass::new(it).value())
         }
         name => lowering.find(Kind::PriorityClass, "", name),
     }
@@ -108,11 +103,11 @@ pub(super) fn priority_class(lowering: &mut Lowering<'_>, pod: &Value) -> Option
 pub(super) fn apply_priority(
     lowering: &mut Lowering<'_>,
     subject: &Subject<'_>,
-    pod: &Value,
+    pod: k8s::PodSpec<'_>,
     is_new: bool,
     spec: &mut ServiceSpec,
 ) -> Result<(), Status> {
-    let name = text(&pod["priorityClassName"]);
+    let name = pod.priority_class_name();
     if name.is_empty() && !is_new {
         return Ok(());
     }
@@ -129,18 +124,17 @@ pub(super) fn apply_priority(
         return Ok(());
     }
     let class = class.unwrap_or_default();
-    let priority = class["value"].as_i64().unwrap_or(0);
-    if is_new && pod["priority"].as_i64().is_some_and(|own| own != priority) {
+    let class = k8s::PriorityClass::new(&class);
+    let priority = class.value().unwrap_or(0);
+    if let Some(own) = pod.priority().filter(|own| is_new && *own != priority) {
         return Err(subject.forbidden(format!(
-            "the integer value of priority ({}) must not be provided in pod spec; its PriorityClass gives it {priority}",
-            pod["priority"]
+            "the integer value of priority ({own}) must not be provided in pod spec; its PriorityClass gives it {priority}"
         )));
     }
     let extension = spec.swarmr.get_or_insert_default();
     extension.priority = priority.try_into().unwrap_or(0);
-    let never_preempts = [&class, pod]
-        .iter()
-        .any(|it| it["preemptionPolicy"] == "Never");
+    let never_preempts =
+        [class.preemption_policy(), pod.preemption_policy()].contains(&Some("Never"));
     extension.preempt = never_preempts.then_some(false);
     Ok(())
 }
@@ -157,7 +151,10 @@ pub(crate) fn priority_class_written(lowering: &mut Lowering<'_>) -> Result<(), 
             .workload()
             .map_or("", |it| &it.template);
         if template.contains(&lowering.name)
-            && running_pod(&workload)["priorityClassName"] == lowering.name
+            && k8s::PodTemplateSpec::new(&workload.running_template())
+                .spec()
+                .priority_class_name()
+                == lowering.name
         {
             update(lowering, &workload)?;
         }

@@ -1,5 +1,6 @@
 //! The update strategies of Deployments, StatefulSets and DaemonSets, and pausing.
 
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_spec::extension::{Ordered, ReplaceAfter, RollingExtension};
 use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::validate::MAX_REPLICAS;
@@ -13,42 +14,61 @@ use crate::json::{amount, seconds};
 const MAX_EARLIER_REVISIONS: u64 = 99;
 
 pub(super) fn apply(subject: &Subject<'_>, spec: &mut ServiceSpec) {
-    let own = subject.spec();
-    let strategy = own.get("strategy").unwrap_or(&own["updateStrategy"]);
-    let rolling = &strategy["rollingUpdate"];
+    let own = k8s::Workload::new(subject.object).spec();
     let extension = spec.swarmr.get_or_insert_default();
-    let earlier = own["revisionHistoryLimit"].as_u64();
+    let earlier = checked::<u64>(own.revision_history_limit());
     extension.revisions_limit = earlier.map(|it| it.min(MAX_EARLIER_REVISIONS) + 1);
     let mut update = RollingExtension {
         // Only Deployments have a deadline, and zero means none.
-        progress_deadline: Some(seconds(&own["progressDeadlineSeconds"]).unwrap_or(Nanos::ZERO)),
-        recreate: strategy["type"] == "Recreate",
+        progress_deadline: Some(Nanos::ZERO),
         ..RollingExtension::default()
     };
-    if subject.kind == WorkloadKind::StatefulSet {
-        extension.ordered = Some(Ordered {
-            parallel_start: own["podManagementPolicy"] == "Parallel",
-            partition: rolling["partition"].as_u64().unwrap_or(0).min(MAX_REPLICAS),
-            ..Ordered::default()
-        });
-        // A pod on an unreachable node may still run, and no two pods may have one identity.
-        extension.replace_after = Some(ReplaceAfter::Never);
-    } else if strategy["type"] == "RollingUpdate" {
-        update.max_surge = amount(&rolling["maxSurge"]);
-        update.max_unavailable = amount(&rolling["maxUnavailable"]);
-    }
+    let strategy = match subject.kind {
+        WorkloadKind::StatefulSet => {
+            let set = k8s::StatefulSet::new(subject.object).spec();
+            let partition = set.update_strategy().rolling_update().partition();
+            extension.ordered = Some(Ordered {
+                parallel_start: set.pod_management_policy() == "Parallel",
+                partition: checked(partition).unwrap_or(0).min(MAX_REPLICAS),
+                ..Ordered::default()
+            });
+            // A pod on an unreachable node may still run, and no two pods may have one identity.
+            extension.replace_after = Some(ReplaceAfter::Never);
+            set.update_strategy().type_()
+        }
+        WorkloadKind::DaemonSet => {
+            let strategy = k8s::DaemonSet::new(subject.object).spec().update_strategy();
+            if strategy.type_() == "RollingUpdate" {
+                update.max_surge = amount(strategy.rolling_update().max_surge());
+                update.max_unavailable = amount(strategy.rolling_update().max_unavailable());
+            }
+            strategy.type_()
+        }
+        _ => {
+            let deployment = k8s::Deployment::new(subject.object).spec();
+            let deadline = seconds(deployment.progress_deadline_seconds());
+            update.progress_deadline = Some(deadline.unwrap_or(Nanos::ZERO));
+            let strategy = deployment.strategy();
+            if strategy.type_() == "RollingUpdate" {
+                update.max_surge = amount(strategy.rolling_update().max_surge());
+                update.max_unavailable = amount(strategy.rolling_update().max_unavailable());
+            }
+            strategy.type_()
+        }
+    };
+    update.recreate = strategy == "Recreate";
     extension.update = Some(update);
     if let Some(workload) = &mut extension.kubernetes {
-        workload.min_ready = seconds(&own["minReadySeconds"]).unwrap_or_default();
-        workload.update_on_delete = strategy["type"] == "OnDelete";
+        workload.min_ready = seconds(own.min_ready_seconds()).unwrap_or_default();
+        workload.update_on_delete = strategy == "OnDelete";
     }
 }
 
 /// Returns what must follow the write of `spec`, so that a paused or suspended workload holds still.
 pub(super) fn actions(subject: &Subject<'_>, spec: &ServiceSpec) -> Vec<ServiceAction> {
     let is_held = match subject.kind {
-        WorkloadKind::Deployment => subject.spec()["paused"] == true,
-        WorkloadKind::Job => subject.spec()["suspend"] == true,
+        WorkloadKind::Deployment => subject.is_paused(),
+        WorkloadKind::Job => k8s::Job::new(subject.object).spec().suspend() == Some(true),
         _ => return Vec::new(),
     };
     let Some(service) = subject.service else {

@@ -1,6 +1,8 @@
 //! Writes to the views of Swarm services, which can only be scaled.
 
 use serde_json::Value;
+use swarmr_kube_model::json::is_zero;
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::names::SERVICE_ANNOTATION;
 use swarmr_kube_model::{Kind, Status, complete};
 use swarmr_spec::validate::validate;
@@ -8,7 +10,7 @@ use swarmr_spec::{ServiceId, ServiceSpec};
 use swarmr_state::Service;
 
 use super::{replicated, update_op};
-use crate::json::{changes, is_zero, text};
+use crate::json::changes;
 use crate::lowering::Lowering;
 use crate::problems;
 
@@ -17,7 +19,9 @@ pub(super) const WRITABLE_METADATA: [&str; 4] =
     ["labels", "annotations", "finalizers", "ownerReferences"];
 
 fn service<'a>(lowering: &Lowering<'a>, view: &Value) -> Option<&'a Service> {
-    let id: ServiceId = text(&view["metadata"]["annotations"][SERVICE_ANNOTATION])
+    let id: ServiceId = k8s::metadata(view)
+        .annotations()
+        .get(SERVICE_ANNOTATION)
         .parse()
         .ok()?;
     let service = lowering.state.service(id)?;
@@ -34,12 +38,16 @@ pub(super) fn first_change(
     // The object has been completed, so only the completed view is comparable with it.
     let mut view = view.clone();
     complete(kind.resource(), &mut view, None);
-    let old = &view["metadata"];
-    let new = &object["metadata"];
+    let old = k8s::metadata(&view).json();
+    let new = k8s::metadata(object).json();
     let metadata = WRITABLE_METADATA.into_iter();
     let metadata =
         metadata.filter(|it| old[it] != new[it] && !(is_zero(&old[it]) && is_zero(&new[it])));
-    let spec = changes(&view["spec"], &object["spec"]).into_iter();
+    let spec = changes(
+        k8s::Object::new(&view).spec(),
+        k8s::Object::new(object).spec(),
+    )
+    .into_iter();
     let mut paths = (metadata.map(|it| format!("metadata.{it}")))
         .chain(spec.map(|(it, _)| format!("spec.{it}")));
     paths.find(|it| !allowed.contains(&it.as_str()))
@@ -62,9 +70,9 @@ pub(crate) fn write(
         };
         return Err(lowering.refused(path, why));
     }
-    let replicas = object["spec"]["replicas"].as_u64();
-    let is_scaled = object["spec"]["replicas"] != view["spec"]["replicas"];
-    if let Some((service, replicas)) = scalable.zip(replicas).filter(|_| is_scaled) {
+    let replicas = k8s::Workload::new(object).spec().replicas();
+    let is_scaled = replicas != k8s::Workload::new(view).spec().replicas();
+    if let Some((service, replicas)) = scalable.zip(checked(replicas)).filter(|_| is_scaled) {
         let spec = ServiceSpec {
             mode: replicated(replicas),
             ..ServiceSpec::clone(&service.spec)
@@ -88,12 +96,12 @@ pub(crate) fn not_removable(lowering: &Lowering<'_>, view: &Value) -> Status {
 }
 
 fn origin(view: &Value) -> String {
-    let owner = &view["metadata"]["ownerReferences"][0];
-    match text(&owner["kind"]) {
+    let owner = k8s::metadata(view)
+        .owner_references()
+        .next()
+        .unwrap_or_default();
+    match owner.kind() {
         "" => "this object is computed from one that was created with swarmr or docker".to_owned(),
-        kind => format!(
-            "this object is computed from {kind} {}",
-            text(&owner["name"])
-        ),
+        kind => format!("this object is computed from {kind} {}", owner.name()),
     }
 }

@@ -1,6 +1,7 @@
 //! Writes to the pods of workloads and of Swarm services, which are views of tasks.
 
 use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::TASK_ANNOTATION;
 use swarmr_kube_model::{Kind, Status, selector};
 use swarmr_spec::TaskId;
@@ -8,18 +9,16 @@ use swarmr_state::objects::task_labels::SHORT_NAME_LABEL;
 use swarmr_state::{Op, Task, TaskMetadata};
 
 use super::swarm::first_change;
-use crate::json::{changes, text};
+use crate::json::changes;
 use crate::lowering::Lowering;
 
 const REVISION_LABELS: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
 
 fn task<'a>(lowering: &Lowering<'a>, view: &Value) -> Option<&'a Task> {
-    let metadata = &view["metadata"];
-    let id: TaskId = text(&metadata["annotations"][TASK_ANNOTATION])
-        .parse()
-        .ok()?;
+    let metadata = k8s::metadata(view);
+    let id: TaskId = metadata.annotations().get(TASK_ANNOTATION).parse().ok()?;
     let task = lowering.state.task(id)?;
-    (metadata["uid"] == lowering.state.pod_uid(task)).then_some(&**task)
+    (metadata.uid() == lowering.state.pod_uid(task)).then_some(&**task)
 }
 
 pub(crate) fn write(
@@ -35,9 +34,10 @@ pub(crate) fn write(
         let why = "only the labels and annotations of a workload's pod can change; change the workload instead";
         return Err(lowering.refused(path, why));
     }
-    let changed = |name: &str| changes(&view["metadata"][name], &object["metadata"][name]);
-    let labels = changed("labels");
-    let mut annotations = changed("annotations");
+    let old = k8s::metadata(view);
+    let new = k8s::metadata(object);
+    let labels = changes(old.labels().json(), new.labels().json());
+    let mut annotations = changes(old.annotations().json(), new.annotations().json());
     annotations.retain(|(key, _)| *key != TASK_ANNOTATION);
     let selected = selected_labels(lowering, task);
     if let Some((key, _)) = labels
@@ -72,7 +72,8 @@ fn selected_labels(lowering: &Lowering<'_>, task: &Task) -> Vec<String> {
     };
     let owner = state.document_by_uid(&workload.uid).map(|it| it.json());
     let owner = owner.unwrap_or_default();
-    let selector = selector::from_json(&owner["spec"]["selector"]).unwrap_or_default();
+    let selector =
+        selector::from_json(k8s::Workload::new(&owner).spec().selector()).unwrap_or_default();
     let expressions = selector.match_expressions.into_iter().map(|it| it.key);
     let keys = selector.match_labels.into_keys().chain(expressions);
     keys.chain(REVISION_LABELS.map(str::to_owned)).collect()

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s::{self, Bound};
 use swarmr_kube_model::{Kind, Status};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::kubernetes::{Workload, WorkloadKind};
@@ -14,7 +15,6 @@ use swarmr_state::{Service, State};
 
 use super::{Subject, claims, references, service_name};
 use crate::cluster::limit_range;
-use crate::json::{all_containers, labels, text};
 use crate::lowering::Lowering;
 use crate::pod::Pod;
 use crate::pod::account::Account;
@@ -37,17 +37,22 @@ pub(super) fn lower(
 ) -> Result<ServiceSpec, Status> {
     let old = subject.service.and_then(|it| it.spec.workload());
     // A paused Deployment without pods has no template to hold on to.
-    let is_held = subject.spec()["paused"] == true && subject.service.is_some_and(|it| !it.stopped);
+    let is_held = subject.is_paused() && subject.service.is_some_and(|it| !it.stopped);
     let template: Arc<str> = match (old, subject.kind) {
         (Some(old), kind) if is_held || kind == WorkloadKind::Pod => old.template.clone(),
-        (_, WorkloadKind::Pod) => json!({"spec": subject.spec()}).to_string().into(),
-        _ => subject.template().to_string().into(),
+        (_, WorkloadKind::Pod) => json!({"spec": subject.template().spec().json()})
+            .to_string()
+            .into(),
+        _ => subject.template().json().to_string().into(),
     };
     let mut parsed: Value = serde_json::from_str(&template).unwrap_or_default();
     if subject.kind == WorkloadKind::Pod {
-        parsed["metadata"] = subject.object["metadata"].clone();
+        k8s::PodTemplateSpec::edit(&mut parsed)
+            .metadata()
+            .set(subject.metadata().json().clone());
     }
-    let account = references::account(lowering, subject, &parsed["spec"])?;
+    let account =
+        references::account(lowering, subject, k8s::PodTemplateSpec::new(&parsed).spec())?;
     let kept = subject
         .service
         .and_then(|it| lowered_before(lowering.state, it, &template));
@@ -58,14 +63,19 @@ pub(super) fn lower(
     let mut spec = match kept {
         Some(spec) => spec.clone(),
         None => {
-            let account = account.unwrap_or_else(|| Account::new(&parsed["spec"], &Value::Null));
+            let account = account.unwrap_or_else(|| {
+                Account::new(
+                    k8s::PodTemplateSpec::new(&parsed).spec(),
+                    k8s::ServiceAccount::default(),
+                )
+            });
             lower_again(lowering, subject, &template, &mut parsed, &account)?
         }
     };
     references::apply_priority(
         lowering,
         subject,
-        &parsed["spec"],
+        k8s::PodTemplateSpec::new(&parsed).spec(),
         kept.is_none(),
         &mut spec,
     )?;
@@ -80,7 +90,7 @@ pub(super) fn lower(
             WorkloadKind::Deployment | WorkloadKind::StatefulSet | WorkloadKind::DaemonSet
         );
         if has_revisions && !is_held {
-            let mut annotations = labels(&subject.object["metadata"]["annotations"]);
+            let mut annotations = subject.metadata().annotations().to_labels();
             annotations.retain(|key, _| !OWN_ANNOTATIONS.iter().any(|it| key.starts_with(it)));
             workload.revision_annotations = annotations;
         }
@@ -122,21 +132,26 @@ fn lower_again(
 ) -> Result<ServiceSpec, Status> {
     let state = lowering.state;
     let namespace = subject.namespace();
-    limit_range::apply_to_pod(lowering, namespace, &mut parsed["spec"])
-        .map_err(|why| subject.forbidden(why))?;
+    limit_range::apply_to_pod(
+        lowering,
+        namespace,
+        k8s::PodTemplateSpec::edit(parsed).spec().json(),
+    )
+    .map_err(|why| subject.forbidden(why.to_string()))?;
+    let parsed = k8s::PodTemplateSpec::new(parsed);
     let pod = Pod {
         namespace,
-        metadata: &parsed["metadata"],
-        spec: &parsed["spec"],
+        metadata: parsed.metadata(),
+        spec: parsed.spec(),
         account,
-        claim_templates: claims::of_pods(subject.object),
+        claim_templates: claims::of_pods(k8s::StatefulSet::new(subject.object)),
         is_job: matches!(subject.kind, WorkloadKind::Job | WorkloadKind::CronJob),
     };
     let hash = hash(template);
     let workload = Workload {
         kind: subject.kind,
         name: subject.name().to_owned(),
-        uid: text(&subject.object["metadata"]["uid"]).to_owned(),
+        uid: subject.metadata().uid().to_owned(),
         template: template.clone(),
         template_hash: hash.clone(),
         ..Workload::default()
@@ -147,7 +162,10 @@ fn lower_again(
     if let Some(workload) = workload_mut(&mut spec).filter(|_| is_set) {
         // Each pod's host name is its own name, within the governing Service.
         workload.hostname.clear();
-        text(&subject.spec()["serviceName"]).clone_into(&mut workload.subdomain);
+        k8s::StatefulSet::new(subject.object)
+            .spec()
+            .service_name()
+            .clone_into(&mut workload.subdomain);
     }
     let forced = subject.service.map(|it| it.spec.task_template.force_update);
     spec.task_template.force_update = forced.unwrap_or(0);
@@ -200,26 +218,24 @@ fn check_counted_resources(
     subject: &Subject<'_>,
     namespace: &NamespaceSpec,
     spec: &ServiceSpec,
-    pod: &Value,
+    pod: k8s::PodSpec<'_>,
 ) -> Result<(), Status> {
     if namespace.missing_resources(spec).is_empty() {
         return Ok(());
     }
     let mut missing = Vec::new();
-    for (counted, list, resource) in [
-        (QuotaResource::LimitCpu, "limits", "cpu"),
-        (QuotaResource::LimitMemory, "limits", "memory"),
-        (QuotaResource::Cpu, "requests", "cpu"),
-        (QuotaResource::Memory, "requests", "memory"),
+    for (counted, bound, resource) in [
+        (QuotaResource::LimitCpu, Bound::Limit, "cpu"),
+        (QuotaResource::LimitMemory, Bound::Limit, "memory"),
+        (QuotaResource::Cpu, Bound::Request, "cpu"),
+        (QuotaResource::Memory, Bound::Request, "memory"),
     ] {
-        let is_missing = |it: &&Value| matches!(text(&it["resources"][list][resource]), "" | "0");
-        let names = Vec::from_iter(
-            all_containers(pod)
-                .filter(is_missing)
-                .map(|it| text(&it["name"])),
-        );
+        let is_missing = |it: &k8s::Container<'_>| {
+            matches!(it.resources().list(bound).get(resource).as_str(), "" | "0")
+        };
+        let names = Vec::from_iter(pod.all_containers().filter(is_missing).map(|it| it.name()));
         if namespace.quota.limit(counted).is_some() && !names.is_empty() {
-            missing.push(format!("{list}.{resource} for: {}", names.join(",")));
+            missing.push(format!("{bound}s.{resource} for: {}", names.join(",")));
         }
     }
     Err(subject.forbidden(format!(

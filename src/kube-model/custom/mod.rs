@@ -8,7 +8,8 @@ use serde_json::Value;
 use swarmr_spec::budget::{Budget, BudgetExceeded};
 
 use crate::defaults::normalize;
-use crate::json::{Object, Path, entries, items, lookup, strings, text};
+use crate::json::{Object, Path, entries, items, strings, text};
+use crate::k8s;
 use crate::prune::Pruner;
 use crate::registry::group_version;
 use crate::schema::{Field, ListType, Node, OBJECT_META, Presence, Schema, Struct, Type};
@@ -55,45 +56,51 @@ pub struct ScalePaths {
 }
 
 impl CustomResource {
-    pub(crate) fn new(definition: &Value, version: &Value) -> Self {
-        let owned = |value: &Value| text(value).to_owned();
-        let spec = &definition["spec"];
-        let names = &definition["spec"]["names"];
-        let group = text(&spec["group"]);
-        let mut versions = items(&spec["versions"]).iter();
-        let stored = versions.find(|it| it["storage"] == true).unwrap_or(version);
-        let columns = items(&version["additionalPrinterColumns"]).iter();
-        let selectable = items(&version["selectableFields"]).iter();
+    pub(crate) fn new<'a>(
+        definition: k8s::CustomResourceDefinition<'a>,
+        version: k8s::CustomResourceDefinitionVersion<'a>,
+    ) -> Self {
+        let spec = definition.spec();
+        let names = definition.spec().names();
+        let group = spec.group();
+        let mut versions = spec.versions();
+        let stored = versions.find(|it| it.storage()).unwrap_or(version);
+        let columns = version.additional_printer_columns();
+        let selectable = version.selectable_fields();
         let default_deprecation = || {
-            let version = text(&version["name"]);
-            let kind = text(&names["kind"]);
+            let version = version.name();
+            let kind = names.kind();
             format!("{group}/{version} {kind} is deprecated")
         };
         Self {
             columns: Vec::from_iter(columns.map(|it| PrinterColumn {
-                name: owned(&it["name"]),
-                kind: owned(&it["type"]),
-                format: owned(&it["format"]),
-                description: owned(&it["description"]),
-                json_path: owned(&it["jsonPath"]),
-                priority: it["priority"].as_i64().unwrap_or(0),
+                name: it.name().to_owned(),
+                kind: it.type_().to_owned(),
+                format: it.format().to_owned(),
+                description: it.description().to_owned(),
+                json_path: it.json_path().to_owned(),
+                priority: it.priority().unwrap_or(0),
             })),
-            scale: version["subresources"].get("scale").map(|it| ScalePaths {
-                spec_replicas: owned(&it["specReplicasPath"]),
-                status_replicas: owned(&it["statusReplicasPath"]),
-                label_selector: it.get("labelSelectorPath").map(owned),
-            }),
+            scale: version
+                .subresources()
+                .scale()
+                .if_set()
+                .map(|it| ScalePaths {
+                    spec_replicas: it.spec_replicas_path().to_owned(),
+                    status_replicas: it.status_replicas_path().to_owned(),
+                    label_selector: it.label_selector_path().map(str::to_owned),
+                }),
             selectable_fields: Vec::from_iter(
-                selectable.map(|it| text(&it["jsonPath"]).trim_start_matches('.').to_owned()),
+                selectable.map(|it| it.json_path().trim_start_matches('.').to_owned()),
             ),
-            deprecation: (version["deprecated"] == true).then(|| {
-                let warning = version.get("deprecationWarning");
-                warning.map_or_else(default_deprecation, owned)
+            deprecation: (version.deprecated()).then(|| {
+                let warning = version.deprecation_warning();
+                warning.map_or_else(default_deprecation, str::to_owned)
             }),
-            key: format!("{}.{group}", text(&names["plural"])),
-            list_kind: owned(&names["listKind"]),
-            stored_api_version: group_version(group, text(&stored["name"])),
-            openapi: version["schema"]["openAPIV3Schema"].clone(),
+            key: format!("{}.{group}", names.plural()),
+            list_kind: names.list_kind().to_owned(),
+            stored_api_version: group_version(group, stored.name()),
+            openapi: version.schema().open_apiv3_schema().json().clone(),
             node: OnceLock::new(),
         }
     }
@@ -294,8 +301,12 @@ fn subschemas(schema: &Value) -> impl Iterator<Item = &Value> {
 /// Returns a warning for each kind of check in a CustomResourceDefinition that is not enforced.
 pub fn definition_warnings(definition: &Value) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (index, version) in items(&definition["spec"]["versions"]).iter().enumerate() {
-        let mut pending = vec![lookup(version, "schema.openAPIV3Schema")];
+    for (index, version) in k8s::CustomResourceDefinition::new(definition)
+        .spec()
+        .versions()
+        .enumerate()
+    {
+        let mut pending = vec![version.schema().open_apiv3_schema().json()];
         let mut rules = 0;
         let mut patterns = 0;
         while let Some(schema) = pending.pop() {

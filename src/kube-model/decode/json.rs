@@ -6,15 +6,20 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 use serde_json::Value;
 use serde_json::map::Entry;
 
+use super::DecodeError;
 use super::{Decoded, MAX_DEPTH, MAX_DUPLICATES, Parts, too_deep};
 use crate::json::{Object, Path, number};
 
-pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, String> {
+pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
     decode_nested(bytes, 0, &Parts::default())
 }
 
 /// Decodes JSON that will be placed `depth` levels down in another value.
-pub(super) fn decode_nested(bytes: &[u8], depth: usize, parts: &Parts) -> Result<Decoded, String> {
+pub(super) fn decode_nested(
+    bytes: &[u8],
+    depth: usize,
+    parts: &Parts,
+) -> Result<Decoded, DecodeError> {
     let mut duplicates = Vec::new();
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
     let reader = Reader {
@@ -24,8 +29,7 @@ pub(super) fn decode_nested(bytes: &[u8], depth: usize, parts: &Parts) -> Result
         duplicates: &mut duplicates,
     };
     let value = (reader.deserialize(&mut deserializer))
-        .and_then(|value| deserializer.end().map(|()| value))
-        .map_err(|error| error.to_string())?;
+        .and_then(|value| deserializer.end().map(|()| value))?;
     Ok(Decoded { value, duplicates })
 }
 

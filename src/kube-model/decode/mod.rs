@@ -5,7 +5,8 @@ mod protobuf;
 mod yaml;
 
 use serde_json::Value;
-use swarmr_spec::budget::{Budget, ITEM_BYTES};
+use std::borrow::Cow;
+use swarmr_spec::budget::{Budget, BudgetExceeded, ITEM_BYTES};
 
 use crate::Status;
 
@@ -55,18 +56,46 @@ pub fn body_within(content_type: &str, bytes: &[u8], budget: &Budget) -> Result<
     Ok(decoded)
 }
 
+/// The reason why a body is not valid in its format.
+#[derive(Debug, thiserror::Error)]
+enum DecodeError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Utf8(#[from] std::str::Utf8Error),
+    #[error(transparent)]
+    Budget(#[from] BudgetExceeded),
+    #[error("{0}")]
+    Malformed(Cow<'static, str>),
+    #[error("line {line}: {error}")]
+    AtLine { line: usize, error: Box<Self> },
+}
+
+impl DecodeError {
+    fn at_line(self, line: usize) -> Self {
+        Self::AtLine {
+            line: line.max(1),
+            error: Box::new(self),
+        }
+    }
+}
+
+fn malformed(why: impl Into<Cow<'static, str>>) -> DecodeError {
+    DecodeError::Malformed(why.into())
+}
+
 /// Ends one attempt to decode a body once its structure alone exceeds a request's budget.
 #[derive(Default)]
 struct Parts(Budget);
 
 impl Parts {
-    fn add_item(&self) -> Result<(), String> {
-        self.0.charge_bytes(ITEM_BYTES).map_err(|it| it.to_string())
+    fn add_item(&self) -> Result<(), BudgetExceeded> {
+        self.0.charge_bytes(ITEM_BYTES)
     }
 
     /// Counts a new entry of an object that has `count` so far.
-    fn add_entry(&self, key: &str, count: usize) -> Result<(), String> {
-        self.0.charge_entry(key, count).map_err(|it| it.to_string())
+    fn add_entry(&self, key: &str, count: usize) -> Result<(), BudgetExceeded> {
+        self.0.charge_entry(key, count)
     }
 }
 

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use swarmr_spec::Timestamp;
 
+use super::{DecodeError, malformed};
 use super::{Decoded, MAX_DEPTH, Parts, json, too_deep};
 use crate::json::{Object, Path, is_zero, number, set};
 use crate::schema::{Alternative, Node, Presence, Schema, Struct, Type};
@@ -14,7 +15,7 @@ const MAGIC: &[u8] = b"k8s\0";
 /// The seconds of Go's zero time, which means no time.
 const ZERO_TIME: i64 = -62_135_596_800;
 
-type Result<T> = std::result::Result<T, String>;
+type Result<T> = std::result::Result<T, DecodeError>;
 
 /// A field's value as it is transmitted.
 #[derive(Debug, Clone, Copy)]
@@ -28,14 +29,14 @@ impl<'a> Wire<'a> {
     fn integer(self) -> Result<i64> {
         match self {
             Self::Varint(bits) => Ok(bits.cast_signed()),
-            _ => Err("expected an integer".to_owned()),
+            _ => Err(malformed("expected an integer")),
         }
     }
 
     fn bytes(self) -> Result<&'a [u8]> {
         match self {
             Self::Delimited(bytes) => Ok(bytes),
-            _ => Err("expected a string or a message".to_owned()),
+            _ => Err(malformed("expected a string or a message")),
         }
     }
 
@@ -71,7 +72,7 @@ impl<'a> Input<'a> {
     fn take(&mut self, length: u64) -> Result<&'a [u8]> {
         let length = usize::try_from(length).ok();
         let (taken, rest) = (length.and_then(|it| self.0.split_at_checked(it)))
-            .ok_or("the message ends in the middle of a field")?;
+            .ok_or_else(|| malformed("the message ends in the middle of a field"))?;
         self.0 = rest;
         Ok(taken)
     }
@@ -85,7 +86,7 @@ impl<'a> Input<'a> {
                 return Ok(bits);
             }
         }
-        Err("an integer is longer than 10 bytes".to_owned())
+        Err(malformed("an integer is longer than 10 bytes"))
     }
 
     fn field(&mut self) -> Result<Option<(u64, Wire<'a>)>> {
@@ -94,7 +95,7 @@ impl<'a> Input<'a> {
         }
         let tag = self.varint()?;
         let wire = match tag & 7 {
-            _ if tag >> 3 == 0 => return Err("a field has the number 0".to_owned()),
+            _ if tag >> 3 == 0 => return Err(malformed("a field has the number 0")),
             0 => Wire::Varint(self.varint()?),
             1 => Wire::Fixed(self.take(8)?),
             2 => {
@@ -102,7 +103,7 @@ impl<'a> Input<'a> {
                 Wire::Delimited(self.take(length)?)
             }
             5 => Wire::Fixed(self.take(4)?),
-            other => return Err(format!("the wire type {other} is not supported")),
+            other => return Err(malformed(format!("the wire type {other} is not supported"))),
         };
         Ok(Some((tag >> 3, wire)))
     }
@@ -110,16 +111,20 @@ impl<'a> Input<'a> {
 
 pub(super) fn decode(bytes: &[u8]) -> Result<Decoded> {
     let envelope = bytes.strip_prefix(MAGIC);
-    let envelope = Wire::Delimited(envelope.ok_or("it does not start with \"k8s\\0\"")?);
+    let envelope =
+        Wire::Delimited(envelope.ok_or_else(|| malformed("it does not start with \"k8s\\0\""))?);
     let type_meta = envelope.delimited_field(1)?;
     let api_version = type_meta.delimited_field(1)?.text()?;
     let kind = type_meta.delimited_field(2)?.text()?;
     if !envelope.delimited_field(3)?.bytes()?.is_empty() {
-        return Err("compressed objects are not supported".to_owned());
+        return Err(malformed("compressed objects are not supported"));
     }
     let (group, version) = api_version.split_once('/').unwrap_or(("", &api_version));
-    let definition = (Schema::of_kind(group, version, &kind).0.definition())
-        .ok_or_else(|| format!("no kind {kind:?} is registered for version {api_version:?}"))?;
+    let definition = (Schema::of_kind(group, version, &kind).0.definition()).ok_or_else(|| {
+        malformed(format!(
+            "no kind {kind:?} is registered for version {api_version:?}"
+        ))
+    })?;
     let mut object = Object::new();
     let place = Place {
         path: &Path::Root,
@@ -158,7 +163,7 @@ impl<'p> Place<'p> {
     fn locate<T>(self, result: Result<T>) -> Result<T> {
         result.map_err(|why| match self.path {
             Path::Root => why,
-            path => format!("{path}: {why}"),
+            path => malformed(format!("{path}: {why}")),
         })
     }
 
@@ -239,7 +244,7 @@ impl<'p> Place<'p> {
             _ => items.push(place.read(item, wire)?),
         }
         *list = Value::Array(items);
-        self.parts.add_item()
+        Ok(self.parts.add_item()?)
     }
 
     /// Reads all occurrences of one field of a message as a list.
@@ -256,7 +261,7 @@ impl<'p> Place<'p> {
 
     fn read(self, node: &Node, wire: Wire<'_>) -> Result<Value> {
         if self.depth > MAX_DEPTH {
-            return Err(too_deep());
+            return Err(malformed(too_deep()));
         }
         if let Some(definition) = node.definition() {
             let mut object = Object::new();
@@ -299,7 +304,7 @@ fn read_scalar(scalar: &Type, wire: Wire<'_>, place: Place<'_>) -> Result<Value>
             _ => None,
         }
         .map(number)
-        .ok_or("expected a floating-point number")?,
+        .ok_or_else(|| malformed("expected a floating-point number"))?,
         Type::Quantity => match wire.field(1)? {
             Some(text) => text.text()?.into(),
             None => "0".into(),
@@ -318,7 +323,7 @@ fn read_scalar(scalar: &Type, wire: Wire<'_>, place: Place<'_>) -> Result<Value>
             let instant = Timestamp(
                 nanos
                     .filter(|it| *it >= 0)
-                    .ok_or("the time is out of range")?,
+                    .ok_or_else(|| malformed("the time is out of range"))?,
             );
             match scalar {
                 Type::Time => time::format(instant).into(),

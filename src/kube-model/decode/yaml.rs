@@ -7,26 +7,29 @@ use base64::engine::general_purpose::STANDARD;
 use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 use serde_json::Value;
 
+use super::{DecodeError, malformed};
 use super::{Decoded, MAX_DEPTH, MAX_DUPLICATES, Parts, too_deep};
 use crate::json::{Object, Path, number};
 
 /// The memory that the copies for anchors and aliases may take, in bytes.
 const MAX_COPIED: usize = 4 << 20;
 
-pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, String> {
-    let text = std::str::from_utf8(bytes).map_err(|error| error.to_string())?;
+pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
+    let text = std::str::from_utf8(bytes)?;
     let options = granit_parser::options! { emit_comments: false };
     let events = Parser::new_from_str_with_options(text.trim_start_matches('\u{feff}'), options);
     let mut reader = Reader {
         events: events.map(|event| {
-            event.map_err(|it| format!("line {}: {}", it.marker().line().max(1), it.info()))
+            event.map_err(|it| malformed(it.info().to_string()).at_line(it.marker().line()))
         }),
         anchors: BTreeMap::new(),
         copied: 0,
         parts: Parts::default(),
         duplicates: Vec::new(),
     };
-    let value = reader.value(&Path::Root, 0)?.ok_or("it has no document")?;
+    let value = reader
+        .value(&Path::Root, 0)?
+        .ok_or_else(|| malformed("it has no document"))?;
     let duplicates = reader.duplicates;
     Ok(Decoded { value, duplicates })
 }
@@ -39,17 +42,17 @@ struct Reader<I> {
     duplicates: Vec<String>,
 }
 
-impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), String>>> Reader<I> {
+impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), DecodeError>>> Reader<I> {
     /// Returns the next value, or None at the end of the enclosing list, map or stream.
-    fn value(&mut self, path: &Path<'_>, depth: usize) -> Result<Option<Value>, String> {
+    fn value(&mut self, path: &Path<'_>, depth: usize) -> Result<Option<Value>, DecodeError> {
         let (value, anchor) = loop {
             let Some((event, span)) = self.events.next().transpose()? else {
                 return Ok(None);
             };
-            let located = |why: String| format!("line {}: {why}", span.start.line().max(1));
+            let located = |error: DecodeError| error.at_line(span.start.line());
             break match event {
                 Event::SequenceEnd { .. } | Event::MappingEnd { .. } => return Ok(None),
-                _ if depth > MAX_DEPTH => return Err(located(too_deep())),
+                _ if depth > MAX_DEPTH => return Err(located(malformed(too_deep()))),
                 Event::Scalar {
                     value,
                     style,
@@ -64,7 +67,7 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), String>>> Reader<I> {
                 Event::SequenceStart { anchor_id, .. } => (self.list(path, depth)?, anchor_id),
                 Event::MappingStart { anchor_id, .. } => (self.map(path, depth)?, anchor_id),
                 Event::Alias { anchor_id, .. } => {
-                    let cyclic = || located("the alias is inside its own anchor".to_owned());
+                    let cyclic = || located(malformed("the alias is inside its own anchor"));
                     let anchored = self.anchors.get(&anchor_id).ok_or_else(cyclic)?;
                     charge(&mut self.copied, anchored, depth).map_err(located)?;
                     (anchored.clone(), 0)
@@ -79,7 +82,7 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), String>>> Reader<I> {
         Ok(Some(value))
     }
 
-    fn list(&mut self, path: &Path<'_>, depth: usize) -> Result<Value, String> {
+    fn list(&mut self, path: &Path<'_>, depth: usize) -> Result<Value, DecodeError> {
         let mut items = Vec::new();
         while let Some(item) = self.value(&Path::Index(path, items.len()), depth + 1)? {
             self.parts.add_item()?;
@@ -88,14 +91,14 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), String>>> Reader<I> {
         Ok(Value::Array(items))
     }
 
-    fn map(&mut self, path: &Path<'_>, depth: usize) -> Result<Value, String> {
+    fn map(&mut self, path: &Path<'_>, depth: usize) -> Result<Value, DecodeError> {
         let mut object = Object::new();
         let mut merged = Vec::new();
         while let Some(key) = self.value(path, depth + 1)? {
             let key = match key {
                 Value::String(text) => text,
                 Value::Bool(_) | Value::Number(_) => key.to_string(),
-                _ => return Err(format!("a key in \"{path}\" is not a string")),
+                _ => return Err(malformed(format!("a key in \"{path}\" is not a string"))),
             };
             self.parts.add_entry(&key, object.len() + merged.len())?;
             let path = Path::Field(path, &key);
@@ -113,7 +116,9 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), String>>> Reader<I> {
         }
         for map in merged {
             let Value::Object(entries) = map else {
-                return Err(format!("<< in \"{path}\" needs a map or a list of maps"));
+                return Err(malformed(format!(
+                    "<< in \"{path}\" needs a map or a list of maps"
+                )));
             };
             for (key, value) in entries {
                 object.entry(key).or_insert(value);
@@ -124,13 +129,15 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), String>>> Reader<I> {
 }
 
 /// Counts the memory of a copy, and checks that it fits `depth` levels down.
-fn charge(copied: &mut usize, value: &Value, depth: usize) -> Result<(), String> {
+fn charge(copied: &mut usize, value: &Value, depth: usize) -> Result<(), DecodeError> {
     *copied += size_of::<Value>() + value.as_str().map_or(0, str::len);
     if depth > MAX_DEPTH {
-        return Err(too_deep());
+        return Err(malformed(too_deep()));
     }
     if *copied > MAX_COPIED {
-        return Err(format!("aliases expand to more than {MAX_COPIED} bytes"));
+        return Err(malformed(format!(
+            "aliases expand to more than {MAX_COPIED} bytes"
+        )));
     }
     match value {
         Value::Array(items) => (items.iter()).try_for_each(|it| charge(copied, it, depth + 1)),
@@ -146,11 +153,11 @@ fn charge(copied: &mut usize, value: &Value, depth: usize) -> Result<(), String>
     }
 }
 
-fn scalar(text: &str, is_plain: bool, tag: Option<&str>) -> Result<Value, String> {
+fn scalar(text: &str, is_plain: bool, tag: Option<&str>) -> Result<Value, DecodeError> {
     match tag {
         Some("binary") => {
             let bytes = STANDARD.decode(text.split_whitespace().collect::<String>());
-            let bytes = bytes.map_err(|_| "!!binary is not valid base64")?;
+            let bytes = bytes.map_err(|_| malformed("!!binary is not valid base64"))?;
             return Ok(String::from_utf8_lossy(&bytes).into());
         }
         Some("int" | "float" | "bool" | "null") => {}

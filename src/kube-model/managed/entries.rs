@@ -8,7 +8,8 @@ use super::Manager;
 use super::compare::Difference;
 use super::field_set::FieldSet;
 use super::structure::collapse_atomic;
-use crate::json::{Object, items, object_at, set, text};
+use crate::json::{Object, object_at, set, text};
+use crate::k8s;
 use crate::status::{MAX_CAUSES, MAX_PATH_BYTES, shortened};
 use crate::{Resource, Status, time};
 
@@ -76,29 +77,29 @@ pub(super) struct Entries(pub(super) BTreeMap<Owner, Entry>);
 impl Entries {
     /// Returns an object's entries, or none if any is malformed.
     pub(super) fn of(object: &Value, resource: &Resource) -> Self {
-        let parse = |entry: &Value| {
-            let operation = match text(&entry["operation"]) {
+        let parse = |entry: k8s::ManagedFieldsEntry<'_>| {
+            let operation = match entry.operation() {
                 "Apply" => Operation::Apply,
                 "Update" => Operation::Update,
                 _ => return None,
             };
-            let version = entry["apiVersion"].as_str().filter(|it| !it.is_empty());
-            let version = version.filter(|_| entry["fieldsType"] == "FieldsV1")?;
-            let mut fields = match &entry["fieldsV1"] {
+            let version = Some(entry.api_version()).filter(|it| !it.is_empty());
+            let version = version.filter(|_| entry.fields_type() == "FieldsV1")?;
+            let mut fields = match entry.fields_v1() {
                 Value::Null => FieldSet::default(),
                 fields => FieldSet::from_json(fields)?,
             };
             collapse_atomic(&mut fields, resource.schema());
-            let name = text(&entry["manager"]);
-            let subresource = text(&entry["subresource"]);
+            let name = entry.manager();
+            let subresource = entry.subresource();
             let entry = Entry {
                 api_version: version.to_owned(),
-                time: text(&entry["time"]).to_owned(),
+                time: entry.time().map(time::format).unwrap_or_default(),
                 fields,
             };
             Some((Owner::new(name, operation, version, subresource), entry))
         };
-        let stored = items(&object["metadata"]["managedFields"]).iter();
+        let stored = k8s::metadata(object).managed_fields();
         Self(stored.map(parse).collect::<Option<_>>().unwrap_or_default())
     }
 

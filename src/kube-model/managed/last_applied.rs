@@ -6,6 +6,7 @@ use super::compare::compare;
 use super::field_set::FieldSet;
 use super::structure::fields_of;
 use crate::json::{entries, text};
+use crate::k8s;
 use crate::schema::Schema;
 
 /// The only manager that takes over from client-side apply.
@@ -16,8 +17,10 @@ const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
 /// Returns the fields that still have the values that client-side apply gave them. Changing them is no
 /// conflict.
 pub(super) fn unchanged_fields(live: &Value, schema: Schema<'_>) -> FieldSet {
-    let applied = serde_json::from_str::<Value>(text(&live["metadata"]["annotations"][ANNOTATION]));
-    let Some(applied) = (applied.ok()).filter(|it| it["apiVersion"] == live["apiVersion"]) else {
+    let applied = serde_json::from_str::<Value>(k8s::metadata(live).annotations().get(ANNOTATION));
+    let Some(applied) = (applied.ok())
+        .filter(|it| k8s::Object::new(it).api_version() == k8s::Object::new(live).api_version())
+    else {
         return FieldSet::default();
     };
     let difference = compare(Some(&applied), Some(live), schema);

@@ -9,8 +9,6 @@ mod entries;
 mod field_set;
 mod last_applied;
 mod merge;
-#[cfg(test)]
-pub(crate) mod replay;
 mod structure;
 #[cfg(test)]
 mod tests;
@@ -22,7 +20,8 @@ use self::compare::{Difference, compare};
 use self::entries::{Entries, Entry, Operation, Owner};
 use self::field_set::FieldSet;
 use self::structure::{check_keys, fields_of, zero_value};
-use crate::json::{Object, items, same_except, text};
+use crate::json::{Object, same_except};
+use crate::k8s;
 use crate::{Kind, Resource, Status, time};
 
 /// The fields of `metadata` that identify an object or that only the server sets.
@@ -54,7 +53,7 @@ pub fn record_update(
     manager: &Manager<'_>,
 ) {
     // A client may rewrite the entries, or clear them with one empty entry.
-    let sent = &object["metadata"]["managedFields"];
+    let sent = k8s::metadata(object).managed_fields().json();
     let is_direct = manager.subresource.is_empty();
     let clears = is_direct && (*sent == json!([{}]) || *sent == json!([]));
     let mut entries = if is_direct {
@@ -139,16 +138,20 @@ pub fn apply(
 pub fn same_except_times(a: &Value, b: &Value) -> bool {
     // Entries are sorted by time, so their order can differ too.
     let entries = |object: &Value| {
-        let entries = items(&object["metadata"]["managedFields"]).iter();
+        let entries = k8s::metadata(object).managed_fields();
         let mut texts = Vec::from_iter(entries.map(|entry| {
-            let fields = crate::json::entries(entry).filter(|(name, _)| *name != "time");
+            let fields = crate::json::entries(entry.json()).filter(|(name, _)| *name != "time");
             serde_json::to_string(&Vec::from_iter(fields)).unwrap_or_default()
         }));
         texts.sort_unstable();
         texts
     };
     same_except(a, b, &["metadata"])
-        && same_except(&a["metadata"], &b["metadata"], &["managedFields"])
+        && same_except(
+            k8s::metadata(a).json(),
+            k8s::metadata(b).json(),
+            &["managedFields"],
+        )
         && entries(a) == entries(b)
 }
 
@@ -176,21 +179,22 @@ pub fn record_scale(resource: &Resource, parent: &mut Value, manager: &Manager<'
 fn check_configuration(resource: &Resource, configuration: &Value) -> Result<(), Status> {
     let version = resource.api_version();
     let kind = &resource.kind_name;
-    if configuration["apiVersion"] != version.as_str() || configuration["kind"] != kind.as_str() {
-        let sent = text(&configuration["apiVersion"]);
+    let configuration = k8s::Object::new(configuration);
+    if configuration.api_version() != version.as_str() || configuration.kind() != kind.as_str() {
+        let sent = configuration.api_version();
         return Err(Status::bad_request(format!(
             "invalid object type: {}{sent}, Kind={}",
             if sent.contains('/') { "" } else { "/" },
-            text(&configuration["kind"])
+            configuration.kind()
         )));
     }
-    let metadata = &configuration["metadata"];
-    if !metadata["managedFields"].is_null() {
+    let metadata = configuration.metadata();
+    if !metadata.managed_fields().json().is_null() {
         return Err(Status::bad_request("metadata.managedFields must be nil"));
     }
-    check_keys(configuration, resource.schema()).map_err(|problem| {
-        let namespace = text(&metadata["namespace"]);
-        let name = text(&metadata["name"]);
+    check_keys(configuration.json(), resource.schema()).map_err(|problem| {
+        let namespace = metadata.namespace();
+        let name = metadata.name();
         Status::bad_request(format!(
             "failed to create typed patch object ({namespace}/{name}; {version}, Kind={kind}): \
              {problem}"

@@ -33,7 +33,7 @@ fn managers(object: &Value) -> Vec<&str> {
 
 #[test]
 fn writes_have_the_results_that_kubernetes_gives() {
-    super::replay::replay(include_str!("reference.jsonl"));
+    crate::tests::replay::replay(include_str!("reference.jsonl"));
 }
 
 #[test]

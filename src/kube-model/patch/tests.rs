@@ -13,7 +13,7 @@ fn json_patch(operations: Vec<Value>) -> Result<Value, Status> {
 
 #[test]
 fn patches_have_the_results_that_kubernetes_gives() {
-    crate::managed::replay::replay(include_str!("reference.jsonl"));
+    crate::tests::replay::replay(include_str!("reference.jsonl"));
 }
 
 #[test]

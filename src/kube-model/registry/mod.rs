@@ -11,7 +11,7 @@ use serde_json::Value;
 pub use self::kind::Kind;
 use self::kind::{ALL_VERBS, BUILT_IN};
 use crate::custom::CustomResource;
-use crate::json::{items, strings, text};
+use crate::k8s;
 use crate::schema::Schema;
 
 /// One version of a kind, as it appears in URLs and discovery.
@@ -76,22 +76,26 @@ impl Resource {
         format!("{root}/{}", self.api_version())
     }
 
-    fn of_definition(definition: &Value, version: &Value) -> Self {
-        let spec = &definition["spec"];
-        let names = &definition["spec"]["names"];
-        let is_enabled = |name: &&str| version["subresources"][*name].is_object();
+    fn of_definition<'a>(
+        definition: k8s::CustomResourceDefinition<'a>,
+        version: k8s::CustomResourceDefinitionVersion<'a>,
+    ) -> Self {
+        let spec = definition.spec();
+        let names = definition.spec().names();
+        let status = version.subresources().status().is_set().then_some("status");
+        let scale = version.subresources().scale().is_set().then_some("scale");
         Self {
             kind: Kind::Custom,
-            group: text(&spec["group"]).to_owned(),
-            version: text(&version["name"]).to_owned(),
-            kind_name: text(&names["kind"]).to_owned(),
-            plural: text(&names["plural"]).to_owned(),
-            singular: text(&names["singular"]).to_owned(),
-            namespaced: spec["scope"] == "Namespaced",
-            short_names: strings(&names["shortNames"]),
-            categories: strings(&names["categories"]),
+            group: spec.group().to_owned(),
+            version: version.name().to_owned(),
+            kind_name: names.kind().to_owned(),
+            plural: names.plural().to_owned(),
+            singular: names.singular().to_owned(),
+            namespaced: spec.scope() == "Namespaced",
+            short_names: names.short_names().to_strings(),
+            categories: names.categories().to_strings(),
             verbs: ALL_VERBS.split(' ').collect(),
-            subresources: ["status", "scale"].into_iter().filter(is_enabled).collect(),
+            subresources: status.into_iter().chain(scale).collect(),
             custom: Some(Arc::new(CustomResource::new(definition, version))),
         }
     }
@@ -122,12 +126,13 @@ impl Registry {
     pub fn new(definitions: impl Iterator<Item = Value>) -> Self {
         let mut registry = Self::default();
         for definition in definitions {
-            for version in items(&definition["spec"]["versions"]) {
-                let resource = Resource::of_definition(&definition, version);
-                if version["storage"] == true {
+            let definition = k8s::CustomResourceDefinition::new(&definition);
+            for version in definition.spec().versions() {
+                let resource = Resource::of_definition(definition, version);
+                if version.storage() {
                     registry.stored.push(resource.clone());
                 }
-                if version["served"] == true {
+                if version.served() {
                     registry.served.push(resource);
                 }
             }

@@ -2,6 +2,7 @@
 
 mod decoding;
 mod registry;
+pub(crate) mod replay;
 mod values;
 mod writes;
 

@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use crate::custom::pattern;
+use crate::k8s;
 use crate::quantity::Quantity;
 use crate::selector::{self, Filter};
 use crate::{FieldError, Kind, Status, time};
@@ -59,10 +60,10 @@ fn selectors_are_written_in_key_order() {
         {"key": "a", "operator": "DoesNotExist"},
     ]);
     let value = json!({"matchLabels": {"b": "1"}, "matchExpressions": expressions});
-    let parsed = selector::from_json(&value).unwrap();
+    let parsed = selector::from_json(k8s::LabelSelector::new(&value)).unwrap();
     assert_eq!(selector::to_text(&parsed), "!a,b=1,c notin (x,y)");
     let without_values = json!({"matchExpressions": [{"key": "a", "operator": "In"}]});
-    assert!(selector::from_json(&without_values).is_err());
+    assert!(selector::from_json(k8s::LabelSelector::new(&without_values)).is_err());
 }
 
 #[test]

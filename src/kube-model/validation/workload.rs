@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::cursor::At;
 use super::{metadata, names, pod, volume};
 use crate::json::{entries, same_except, text};
+use crate::k8s;
 use crate::selector;
 
 /// Checks that a selector is valid and selects the pods of the template.
@@ -12,7 +13,7 @@ pub(super) fn selects_template(spec: At<'_, '_>) {
     let selector = spec.get("selector");
     let labels = spec.get("template.metadata.labels");
     metadata::selector(selector);
-    let is_selected = match selector::from_json(selector.value) {
+    let is_selected = match selector::from_json(k8s::LabelSelector::new(selector.value)) {
         Ok(parsed) => selector.is_set() && parsed.matches(|key| labels.value[key].as_str()),
         Err(_) => return selector.invalid("invalid label selector"),
     };

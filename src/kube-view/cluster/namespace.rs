@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::ROOT_CA;
 use swarmr_spec::Timestamp;
 use swarmr_spec::namespace::DEFAULT;
@@ -27,7 +28,7 @@ fn undocumented(state: &State, kind: Kind, namespace: &Namespace) -> Value {
     };
     let uid = state.implied_uid(kind.key(), namespace);
     let key = key_in(kind, namespace.name());
-    computed(kind, (&key.0, &key.1), &uid, created_at)
+    computed(kind, &key.0, &key.1, &uid, created_at)
 }
 
 pub(crate) fn get(state: &State, name: &str, document: Option<&Document>) -> Option<Value> {
@@ -36,14 +37,19 @@ pub(crate) fn get(state: &State, name: &str, document: Option<&Document>) -> Opt
         || undocumented(state, Kind::Namespace, native),
         Document::json,
     );
-    let labels = &mut object["metadata"]["labels"];
-    *labels = json!(native.spec.labels);
-    labels["kubernetes.io/metadata.name"] = name.into();
+    let mut namespace = k8s::Namespace::edit(&mut object);
+    namespace.metadata().labels().set(json!(native.spec.labels));
+    namespace
+        .metadata()
+        .labels()
+        .insert("kubernetes.io/metadata.name", name);
     if document.is_none() {
-        object["spec"] = json!({"finalizers": ["kubernetes"]});
+        namespace.spec().finalizers().push("kubernetes".into());
     }
     let is_deleting = document.is_some_and(|it| it.content.deleting);
-    object["status"] = json!({"phase": if is_deleting { "Terminating" } else { "Active" }});
+    namespace
+        .status()
+        .set(json!({"phase": if is_deleting { "Terminating" } else { "Active" }}));
     let written = document.map_or(1, |it| it.meta.version);
     json::set_version(&mut object, written.max(native.meta.version));
     Some(object)
@@ -57,7 +63,9 @@ pub(crate) fn implied(state: &State, kind: Kind, (namespace, name): (&str, &str)
     let mut object = undocumented(state, kind, native);
     let mut version = native.meta.version.max(1);
     if kind == Kind::ConfigMap {
-        object["data"] = json!({"ca.crt": state.cluster_ca()});
+        k8s::ConfigMap::edit(&mut object)
+            .data()
+            .set(json!({"ca.crt": state.cluster_ca()}));
         version = version.max(state.cluster().map_or(0, |it| it.meta.version));
     }
     json::set_version(&mut object, version);

@@ -1,6 +1,7 @@
 //! Nodes and their Leases.
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, VERSION, time};
 use swarmr_spec::constraint::canonical_architecture;
 use swarmr_spec::service::Labels;
@@ -40,23 +41,27 @@ pub(crate) fn get(state: &State, name: &str, document: Option<&Document>) -> Opt
     let node = state.kubernetes_node(name)?;
     let uid = kubernetes::uid(node.id.bits());
     let mut object = document.map_or_else(
-        || computed(Kind::Node, ("", name), &uid, node.meta.created_at),
+        || computed(Kind::Node, "", name, &uid, node.meta.created_at),
         Document::json,
     );
-    object["metadata"]["labels"] = json!(labels(node, name));
+    let mut shown = k8s::Node::edit(&mut object);
+    shown.metadata().labels().set(json!(labels(node, name)));
     let taints = node.spec.taints().map(|it| {
         compact(
             json!({"key": it.key, "value": it.value, "effect": it.effect.name()}),
             &[],
         )
     });
-    if !object["spec"].is_object() {
-        object["spec"] = json!({});
+    if !shown.spec().json().is_object() {
+        shown.spec().set(json!({}));
     }
     let is_cordoned = node.spec.availability != Availability::Active;
-    json::set(&mut object["spec"], "unschedulable", is_cordoned.into());
-    json::set(&mut object["spec"], "taints", taints.collect());
-    object["status"] = status(node, name);
+    shown.spec().unschedulable().set_unless_empty(is_cordoned);
+    shown
+        .spec()
+        .taints()
+        .set_unless_empty(Value::from_iter(taints));
+    shown.status().set(status(node, name));
     let written = document.map_or(0, |it| it.meta.version);
     json::set_version(&mut object, written.max(node.meta.version));
     Some(object)
@@ -113,7 +118,9 @@ fn status(node: &Node, name: &str) -> Value {
         ),
     ];
     for condition in &mut conditions {
-        condition["lastHeartbeatTime"] = stamp(node.status.since);
+        k8s::NodeCondition::edit(condition)
+            .last_heartbeat_time()
+            .set(stamp(node.status.since));
     }
     let release = description.release.as_ref();
     json!({
@@ -148,14 +155,16 @@ pub(crate) fn lease(state: &State, (namespace, name): (&str, &str)) -> Option<Va
     let node = state.kubernetes_node(name)?;
     let node_uid = kubernetes::uid(node.id.bits());
     let uid = derived_uid(&[&node_uid, Kind::Lease.key()]);
-    let mut lease = computed(Kind::Lease, (namespace, name), &uid, node.meta.created_at);
-    lease["metadata"]["ownerReferences"] =
-        json!([{"apiVersion": "v1", "kind": "Node", "name": name, "uid": node_uid}]);
-    lease["spec"] = json!({
+    let mut lease = computed(Kind::Lease, namespace, name, &uid, node.meta.created_at);
+    k8s::Lease::edit(&mut lease)
+        .metadata()
+        .owner_references()
+        .set(json!([{"apiVersion": "v1", "kind": "Node", "name": name, "uid": node_uid}]));
+    k8s::Lease::edit(&mut lease).spec().set(json!({
         "holderIdentity": name,
         "leaseDurationSeconds": 40,
         "renewTime": time::format_micros(node.status.since),
-    });
+    }));
     json::set_version(&mut lease, node.meta.version);
     Some(lease)
 }

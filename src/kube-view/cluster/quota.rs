@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
-use swarmr_kube_model::quantity::Quantity;
+use swarmr_kube_model::k8s;
 use swarmr_state::{Document, NamespaceUsage, State};
 
 use crate::delta::{Delta, Key, key_of};
-use crate::json::{self, entries, items};
+use crate::json::{self};
 
 /// Returns the resource whose documents count against a quota's entry, if any do.
 fn counted_resource(entry: &str) -> Option<&str> {
@@ -29,12 +29,18 @@ fn used(state: &State, namespace: &str, usage: &NamespaceUsage, entry: &str) -> 
         "pods" | "count/pods" => return usage.tasks.to_string().into(),
         "requests.storage" => {
             let sizes = documents.filter_map(|it| {
-                Quantity::from_json(&it.json()["spec"]["resources"]["requests"]["storage"])
+                let claim = it.json();
+                k8s::PersistentVolumeClaim::new(&claim)
+                    .spec()
+                    .resources()
+                    .requests()
+                    .get("storage")
+                    .whole()
             });
-            return json::bytes(sizes.map(|it| it.whole()).fold(0, i64::saturating_add));
+            return json::bytes(sizes.fold(0, i64::saturating_add));
         }
         "services.loadbalancers" => documents
-            .filter(|it| it.json()["spec"]["type"] == "LoadBalancer")
+            .filter(|it| k8s::Service::new(&it.json()).spec().type_() == "LoadBalancer")
             .count(),
         "services.nodeports" => documents.map(|it| node_ports(&it.json())).sum(),
         _ => documents.count(),
@@ -43,13 +49,17 @@ fn used(state: &State, namespace: &str, usage: &NamespaceUsage, entry: &str) -> 
 }
 
 fn node_ports(service: &Value) -> usize {
-    let ports = items(&service["spec"]["ports"]).iter();
-    ports.filter(|it| !it["nodePort"].is_null()).count()
+    let ports = k8s::Service::new(service).spec().ports();
+    ports.filter(|it| it.node_port().is_some()).count()
 }
 
 /// Returns the last log index at which any of the documents changed that a quota counts.
 fn counted_until(state: &State, quota: &Value) -> u64 {
-    let resources = entries(&quota["spec"]["hard"]).filter_map(|it| counted_resource(it.0));
+    let resources = k8s::ResourceQuota::new(quota)
+        .spec()
+        .hard()
+        .iter()
+        .filter_map(|it| counted_resource(it.0));
     resources
         .map(|it| state.documents_written(it))
         .max()
@@ -60,9 +70,15 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
     let mut quota = document.json();
     let namespace = &document.key.namespace;
     let usage = state.namespace_usage(namespace);
-    let hard = &quota["spec"]["hard"];
-    let used = entries(hard).map(|(entry, _)| (entry, used(state, namespace, &usage, entry)));
-    quota["status"] = json::compact(json!({"hard": hard, "used": Value::from_iter(used)}), &[]);
+    let hard = k8s::ResourceQuota::new(&quota).spec().hard();
+    let used = hard
+        .iter()
+        .map(|(entry, _)| (entry, used(state, namespace, &usage, entry)));
+    let status = json::compact(
+        json!({"hard": hard.json(), "used": Value::from_iter(used)}),
+        &[],
+    );
+    k8s::ResourceQuota::edit(&mut quota).status().set(status);
     let changed = counted_until(state, &quota).max(state.touched().assignments());
     json::set_version(&mut quota, document.meta.version.max(changed));
     quota

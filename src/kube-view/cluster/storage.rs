@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::PROVISIONER;
 use swarmr_spec::kubernetes::claim_volume;
 use swarmr_spec::namespace::short_name;
@@ -19,10 +20,12 @@ pub const RECLAIM_POLICY: &str = "swarmr.io/reclaim-policy";
 
 /// Returns whether a claim's volume outlives the claim.
 pub fn is_retained(state: &State, claim: &Value) -> bool {
-    let class = claim["spec"]["storageClassName"].as_str();
+    let claim = k8s::PersistentVolumeClaim::new(claim);
+    let class = claim.spec().storage_class_name();
     let class = class.and_then(|it| json::document(state, Kind::StorageClass, "", it));
-    claim["metadata"]["annotations"][RECLAIM_POLICY] == "Retain"
-        || class.is_some_and(|it| it.json()["reclaimPolicy"] == "Retain")
+    claim.metadata().annotations().get(RECLAIM_POLICY) == "Retain"
+        || class
+            .is_some_and(|it| k8s::StorageClass::new(&it.json()).reclaim_policy() == Some("Retain"))
 }
 
 /// Returns the name of the PersistentVolume of the claim with that UID.
@@ -65,16 +68,24 @@ impl Location {
 
 pub(crate) fn claim(state: &State, document: &Document) -> Value {
     let mut claim = json::stored(document);
-    claim["status"] = json!({"phase": "Pending"});
+    let mut status = json!({"phase": "Pending"});
     if let Some(location) = Location::of(state, document) {
-        claim["spec"]["volumeName"] = volume_name(&document.content.uid).into();
-        claim["status"] = json!({
+        let spec = k8s::PersistentVolumeClaim::new(&claim).spec();
+        status = json!({
             "phase": if location.is_lost { "Lost" } else { "Bound" },
-            "accessModes": claim["spec"]["accessModes"],
-            "capacity": claim["spec"]["resources"]["requests"],
+            "accessModes": spec.access_modes().json(),
+            "capacity": spec.resources().requests().json(),
         });
+        let volume = volume_name(&document.content.uid);
+        k8s::PersistentVolumeClaim::edit(&mut claim)
+            .spec()
+            .volume_name()
+            .set(volume);
         json::set_version(&mut claim, location.version);
     }
+    k8s::PersistentVolumeClaim::edit(&mut claim)
+        .status()
+        .set(status);
     claim
 }
 
@@ -86,19 +97,24 @@ pub(crate) fn volume(state: &State, name: &str) -> Option<Value> {
     let uid = derived_uid(&[name]);
     let mut volume = computed(
         Kind::PersistentVolume,
-        ("", name),
+        "",
+        name,
         &uid,
         document.meta.created_at,
     );
-    volume["metadata"]["annotations"] = json!({"pv.kubernetes.io/provisioned-by": PROVISIONER});
+    k8s::PersistentVolume::edit(&mut volume)
+        .metadata()
+        .annotations()
+        .set(json!({"pv.kubernetes.io/provisioned-by": PROVISIONER}));
     let affinity = location.host.map(|host| {
         let on_host = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [host]});
         json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [on_host]}]}})
     });
+    let request = k8s::PersistentVolumeClaim::new(&claim).spec();
     let spec = json!({
-        "capacity": claim["spec"]["resources"]["requests"],
-        "accessModes": claim["spec"]["accessModes"],
-        "storageClassName": claim["spec"]["storageClassName"],
+        "capacity": request.resources().requests().json(),
+        "accessModes": request.access_modes().json(),
+        "storageClassName": request.storage_class_name(),
         "volumeMode": "Filesystem",
         "persistentVolumeReclaimPolicy": if is_retained(state, &claim) { "Retain" } else { "Delete" },
         "csi": {"driver": PROVISIONER, "volumeHandle": location.native_name},
@@ -111,12 +127,16 @@ pub(crate) fn volume(state: &State, name: &str) -> Option<Value> {
             "uid": document.content.uid,
         },
     });
-    volume["spec"] = compact(spec, &[]);
-    volume["status"] = if location.is_lost {
-        json!({"phase": "Failed", "message": "the volume's node or its data is gone"})
-    } else {
-        json!({"phase": "Bound"})
-    };
+    k8s::PersistentVolume::edit(&mut volume)
+        .spec()
+        .set(compact(spec, &[]));
+    k8s::PersistentVolume::edit(&mut volume)
+        .status()
+        .set(if location.is_lost {
+            json!({"phase": "Failed", "message": "the volume's node or its data is gone"})
+        } else {
+            json!({"phase": "Bound"})
+        });
     let classes = state.documents_written(Kind::StorageClass.key());
     json::set_version(&mut volume, location.version.max(classes));
     Some(volume)

@@ -9,12 +9,13 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::selector::Filter;
 use swarmr_spec::Timestamp;
 use swarmr_state::State;
 
 use crate::delta::{Delta, Key, document_keys, key};
-use crate::json::{self, computed, derived_uid, hash, stamp, text};
+use crate::json::{self, computed, derived_uid, hash, stamp};
 use crate::pod::find;
 use crate::{Change, kinds};
 
@@ -23,7 +24,7 @@ struct Subject {
     kind: Kind,
     key: Key,
     uid: String,
-    resource_version: Value,
+    resource_version: String,
 }
 
 struct Event {
@@ -71,30 +72,35 @@ impl Event {
         let parts = [&*subject.uid, self.reason, &self.id, &self.field_path];
         let own_name = format!("{name}.{:016x}", hash(&parts) >> 64);
         let uid = derived_uid(&parts);
-        let mut event = computed(Kind::Event, (namespace, &own_name), &uid, self.first_at);
-        event["metadata"]["resourceVersion"] = subject.resource_version.clone();
-        event["involvedObject"] = json!({
+        let mut object = computed(Kind::Event, namespace, &own_name, &uid, self.first_at);
+        let mut event = k8s::Event::edit(&mut object);
+        event
+            .metadata()
+            .resource_version()
+            .set(subject.resource_version.as_str());
+        event.involved_object().set(json!({
             "apiVersion": resource.api_version(),
             "kind": resource.kind_name,
             "namespace": namespace,
             "name": name,
             "uid": subject.uid,
-        });
-        json::set(
-            &mut event["involvedObject"],
-            "fieldPath",
-            self.field_path.into(),
-        );
-        event["type"] = if self.is_warning { "Warning" } else { "Normal" }.into();
-        event["reason"] = self.reason.into();
-        event["message"] = self.message.into();
-        event["count"] = self.count.clamp(1, i32::MAX as u64).into();
-        event["firstTimestamp"] = stamp(self.first_at);
-        event["lastTimestamp"] = stamp(self.last_at);
-        event["source"] = json!({"component": "swarmr"});
-        event["reportingComponent"] = "swarmr".into();
-        event["reportingInstance"] = "".into();
+        }));
         event
+            .involved_object()
+            .field_path()
+            .set_unless_empty(self.field_path);
+        event
+            .type_()
+            .set(if self.is_warning { "Warning" } else { "Normal" });
+        event.reason().set(self.reason);
+        event.message().set(self.message);
+        event.count().set(self.count.clamp(1, i32::MAX as u64));
+        event.first_timestamp().set(stamp(self.first_at));
+        event.last_timestamp().set(stamp(self.last_at));
+        event.source().component().set("swarmr");
+        event.reporting_component().set("swarmr");
+        event.reporting_instance().set("");
+        object
     }
 }
 
@@ -103,10 +109,8 @@ fn stored(state: &State, (namespace, name): &Key) -> Option<Value> {
 }
 
 fn key_of(event: &Value) -> Key {
-    key(
-        text(&event["metadata"]["namespace"]),
-        text(&event["metadata"]["name"]),
-    )
+    let metadata = k8s::metadata(event);
+    key(metadata.namespace(), metadata.name())
 }
 
 /// Returns the computed events of all objects with one name.
@@ -128,7 +132,7 @@ pub(crate) fn get(state: &State, namespace: &str, name: &str) -> Option<Value> {
     stored(state, &key(namespace, name)).or_else(|| {
         let mut events = about(state, &key(namespace, name.rsplit_once('.')?.0)).into_iter();
         // As in a list, the last one wins if a clock jump gave two events one name.
-        events.rfind(|it| it["metadata"]["name"] == name)
+        events.rfind(|it| k8s::metadata(it).name() == name)
     })
 }
 

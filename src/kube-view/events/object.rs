@@ -1,7 +1,8 @@
 //! The events of workloads, autoscalers, Services and claims.
 
 use serde_json::Value;
-use swarmr_kube_model::{Kind, time};
+use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_spec::Timestamp;
 use swarmr_state::objects::job::{Record, Why};
 use swarmr_state::objects::task::Waiting;
@@ -9,7 +10,6 @@ use swarmr_state::{Service, State, run_job_name};
 
 use super::{Event, Subject};
 use crate::delta::Key;
-use crate::json::{items, text};
 use crate::kinds;
 use crate::pod::find::is_withheld;
 use crate::workload::{self, autoscaler, revision};
@@ -29,14 +29,18 @@ pub(super) fn events(state: &State, kind: Kind, key: &Key) -> Vec<Value> {
     let Some(object) = kinds::get(state, kind.resource(), &key.0, &key.1) else {
         return Vec::new();
     };
-    let created_at = instant(&object["metadata"]["creationTimestamp"]);
+    let object = k8s::Object::new(&object);
+    let created_at = object.metadata().creation_timestamp().unwrap_or_default();
     let events = match kind {
         Kind::HorizontalPodAutoscaler => {
-            let service = autoscaler::target(state, &object);
+            let service = autoscaler::target(state, object.json());
             service.map(rescalings).unwrap_or_default()
         }
-        Kind::Service => Vec::from_iter(pending_load_balancer(&object, created_at)),
-        Kind::PersistentVolumeClaim => Vec::from_iter(match text(&object["status"]["phase"]) {
+        Kind::Service => Vec::from_iter(pending_load_balancer(
+            k8s::Service::new(object.json()),
+            created_at,
+        )),
+        Kind::PersistentVolumeClaim => Vec::from_iter(match object.status().phase() {
             "Pending" => {
                 let message = "the volume is created on the node of the first pod that mounts it";
                 Some(Event::normal("WaitForFirstConsumer", created_at, message))
@@ -53,25 +57,17 @@ pub(super) fn events(state: &State, kind: Kind, key: &Key) -> Vec<Value> {
             let mut events = service
                 .map(|it| of_service(state, kind, it))
                 .unwrap_or_default();
-            events.extend(
-                items(&object["status"]["conditions"])
-                    .iter()
-                    .filter_map(of_condition),
-            );
+            events.extend(object.status().conditions().filter_map(of_condition));
             events
         }
     };
     let subject = Subject {
         kind,
         key: key.clone(),
-        uid: text(&object["metadata"]["uid"]).to_owned(),
-        resource_version: object["metadata"]["resourceVersion"].clone(),
+        uid: object.metadata().uid().to_owned(),
+        resource_version: object.metadata().resource_version().to_owned(),
     };
     events.into_iter().map(|it| it.render(&subject)).collect()
-}
-
-fn instant(value: &Value) -> Timestamp {
-    time::parse(text(value)).unwrap_or_default()
 }
 
 fn rescalings(service: &Service) -> Vec<Event> {
@@ -83,13 +79,13 @@ fn rescalings(service: &Service) -> Vec<Event> {
 }
 
 /// The holder of a port is not named, because it may be in another namespace.
-fn pending_load_balancer(service: &Value, at: Timestamp) -> Option<Event> {
-    let is_pending = service["spec"]["type"] == "LoadBalancer"
-        && service["status"]["loadBalancer"]["ingress"].is_null();
+fn pending_load_balancer(service: k8s::Service<'_>, at: Timestamp) -> Option<Event> {
+    let is_pending = service.spec().type_() == "LoadBalancer"
+        && service.status().load_balancer().ingress().is_empty();
     is_pending.then(|| {
-        let ports = items(&service["spec"]["ports"]).iter();
+        let ports = service.spec().ports();
         let ports =
-            Vec::from_iter(ports.map(|it| format!("{}/{}", it["port"], text(&it["protocol"]))));
+            Vec::from_iter(ports.map(|it| format!("{}/{}", it.port().unwrap_or(0), it.protocol())));
         let message = format!(
             "cannot publish {} on the nodes: a port is used by another service, by the HTTP routes \
              or by swarmr itself; free it, choose another port, or use the node port",
@@ -99,10 +95,10 @@ fn pending_load_balancer(service: &Value, at: Timestamp) -> Option<Event> {
     })
 }
 
-fn of_condition(condition: &Value) -> Option<Event> {
-    let at = instant(&condition["lastTransitionTime"]);
-    let message = text(&condition["message"]);
-    match (text(&condition["type"]), text(&condition["reason"])) {
+fn of_condition(condition: k8s::Condition<'_>) -> Option<Event> {
+    let at = condition.last_transition_time().unwrap_or_default();
+    let message = condition.message();
+    match (condition.type_(), condition.reason()) {
         ("Complete", _) => Some(Event::normal("Completed", at, "Job completed")),
         ("Suspended", _) => Some(Event::normal("Suspended", at, message)),
         ("Failed", "DeadlineExceeded") => Some(Event::warning("DeadlineExceeded", at, message)),

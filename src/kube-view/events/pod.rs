@@ -76,7 +76,7 @@ pub(super) fn events(state: &State, pod: &Pod<'_>) -> Vec<Value> {
         kind: Kind::Pod,
         key: key(pod.namespace, &pod.name),
         uid: state.pod_uid(task),
-        resource_version: json::version(crate::pod::version(state, pod)).into(),
+        resource_version: json::version(crate::pod::version(state, pod)),
     };
     events.into_iter().map(|it| it.render(&subject)).collect()
 }

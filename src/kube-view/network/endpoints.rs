@@ -5,13 +5,14 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::{Document, SelectorService, State, Task};
 
 use super::service;
 use crate::delta::{Delta, Key, covers, document_keys};
-use crate::json::{self, compact, computed, controlled_by, derived_uid, hash, items, push};
+use crate::json::{self, compact, computed, controlled_by, derived_uid, hash};
 use crate::pod::find::{affected_tasks, is_withheld};
 use crate::pod::swarm::protocol_name;
 
@@ -94,10 +95,17 @@ impl<'a> Backends<'a> {
         let mut service = self.document.json();
         let uid = derived_uid(&[&document.content.uid, kind.key(), name]);
         let key = (&*document.key.namespace, name);
-        let mut object = computed(kind, key, &uid, document.meta.created_at);
-        object["metadata"]["labels"] = service["metadata"]["labels"].take();
+        let mut object = computed(kind, key.0, key.1, &uid, document.meta.created_at);
+        let mut shown = k8s::Object::edit(&mut object);
+        shown
+            .metadata()
+            .labels()
+            .set(k8s::Object::edit(&mut service).metadata().labels().take());
         if self.native.address.is_none() {
-            object["metadata"]["labels"]["service.kubernetes.io/headless"] = "".into();
+            shown
+                .metadata()
+                .labels()
+                .insert("service.kubernetes.io/headless", "");
         }
         let written = document
             .meta
@@ -110,13 +118,13 @@ impl<'a> Backends<'a> {
     fn ports(&self, service: &Value, targets: &[Option<u16>]) -> Value {
         let ports = self.native.spec.ports.iter().zip(targets);
         let ports = ports.filter_map(|(port, target)| {
-            let mut written = items(&service["spec"]["ports"]).iter();
-            let written = written.find(|it| json::text(&it["name"]) == port.name);
+            let mut written = k8s::Service::new(service).spec().ports();
+            let written = written.find(|it| it.name() == port.name);
             let port = json!({
                 "name": port.name,
                 "port": (*target)?,
                 "protocol": protocol_name(port.protocol),
-                "appProtocol": written.map(|it| &it["appProtocol"]),
+                "appProtocol": written.and_then(|it| it.app_protocol()),
             });
             Some(compact(port, &[]))
         });
@@ -189,33 +197,42 @@ fn managers(state: &State, native: &SelectorService) -> Vec<Member> {
 pub(crate) fn get(state: &State, key: (&str, &str)) -> Option<Value> {
     let mut backends = Backends::of(state, key)?;
     let (mut object, service) = backends.object(Kind::Endpoints, key.1);
-    let metadata = &mut object["metadata"];
-    metadata["labels"]["endpoints.kubernetes.io/managed-by"] = "endpoint-controller".into();
+    let mut endpoints = k8s::Endpoints::edit(&mut object);
+    let mut metadata = endpoints.metadata();
+    metadata
+        .labels()
+        .insert("endpoints.kubernetes.io/managed-by", "endpoint-controller");
     let mut members = std::mem::take(&mut backends.members);
     members.retain(|it| !it.terminating);
     if members.len() > ADDRESSES_MAX {
         members.sort_by_key(|it| !it.ready);
         members.truncate(ADDRESSES_MAX);
-        metadata["annotations"]["endpoints.kubernetes.io/over-capacity"] = "truncated".into();
+        metadata
+            .annotations()
+            .insert("endpoints.kubernetes.io/over-capacity", "truncated");
     }
     let mut subsets: BTreeMap<&[Option<u16>], Value> = BTreeMap::new();
     for member in &members {
         let mut address = backends.endpoint(member);
-        address["ip"] = json!(member.address);
+        k8s::EndpointAddress::edit(&mut address)
+            .ip()
+            .set(json!(member.address));
         let subset = subsets.entry(&member.targets).or_insert_with(|| {
             compact(
                 json!({"ports": backends.ports(&service, &member.targets)}),
                 &[],
             )
         });
-        let list = if member.ready {
-            "addresses"
+        let mut subset = k8s::EndpointSubset::edit(subset);
+        if member.ready {
+            subset.addresses().push(address);
         } else {
-            "notReadyAddresses"
-        };
-        push(&mut subset[list], address);
+            subset.not_ready_addresses().push(address);
+        }
     }
-    json::set(&mut object, "subsets", subsets.into_values().collect());
+    endpoints
+        .subsets()
+        .set_unless_empty(Value::from_iter(subsets.into_values()));
     Some(object)
 }
 
@@ -223,32 +240,45 @@ pub(crate) fn slice(state: &State, (namespace, name): (&str, &str)) -> Option<Va
     let (owner, _) = name.rsplit_once('-')?;
     let mut backends = Backends::of(state, (namespace, owner))?;
     let members = backends.take_slices().remove(name)?;
-    let (mut slice, service) = backends.object(Kind::EndpointSlice, name);
-    let metadata = &mut slice["metadata"];
-    metadata["generateName"] = format!("{owner}-").into();
-    metadata["ownerReferences"] =
-        controlled_by(Kind::Service, owner, &backends.document.content.uid);
-    metadata["labels"]["kubernetes.io/service-name"] = owner.into();
-    metadata["labels"]["endpointslice.kubernetes.io/managed-by"] =
-        "endpointslice-controller.k8s.io".into();
-    slice["addressType"] = "IPv4".into();
-    slice["ports"] = backends.ports(&service, members.first().map_or(&[], |it| &it.targets));
+    let (mut object, service) = backends.object(Kind::EndpointSlice, name);
+    let mut slice = k8s::EndpointSlice::edit(&mut object);
+    let mut metadata = slice.metadata();
+    metadata.generate_name().set(format!("{owner}-"));
+    metadata.owner_references().set(controlled_by(
+        Kind::Service,
+        owner,
+        &backends.document.content.uid,
+    ));
+    metadata
+        .labels()
+        .insert("kubernetes.io/service-name", owner);
+    metadata.labels().insert(
+        "endpointslice.kubernetes.io/managed-by",
+        "endpointslice-controller.k8s.io",
+    );
+    slice.address_type().set("IPv4");
+    slice
+        .ports()
+        .set(backends.ports(&service, members.first().map_or(&[], |it| &it.targets)));
     // Clients dereference a port's name, which Kubernetes always sets in a slice.
-    for port in slice["ports"].as_array_mut().into_iter().flatten() {
-        port["name"] = json::text(&port["name"]).into();
+    for port in slice.ports().json().as_array_mut().into_iter().flatten() {
+        let name = k8s::EndpointPort::new(port).name().to_owned();
+        k8s::SliceEndpointPort::edit(port).name().set(name);
     }
     let endpoints = members.iter().map(|member| {
         let mut endpoint = backends.endpoint(member);
-        endpoint["addresses"] = json!([member.address]);
-        endpoint["conditions"] = json!({
+        k8s::Endpoint::edit(&mut endpoint)
+            .addresses()
+            .set(json!([member.address]));
+        k8s::Endpoint::edit(&mut endpoint).conditions().set(json!({
             "ready": member.ready,
             "serving": member.serving,
             "terminating": member.terminating,
-        });
+        }));
         endpoint
     });
-    slice["endpoints"] = endpoints.collect();
-    Some(slice)
+    slice.endpoints().set(Value::from_iter(endpoints));
+    Some(object)
 }
 
 fn slices(state: &State, (namespace, name): &Key) -> BTreeMap<String, Vec<Member>> {

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::INGRESS_CONTROLLER;
 use swarmr_spec::kubernetes::load_balancer_name;
 use swarmr_spec::namespace::{qualify, short_name};
 use swarmr_state::{Document, SelectorService, State};
 
 use crate::delta::{Delta, Key, covers, document_keys, key};
-use crate::json::{self, text};
+use crate::json::{self};
 
 /// Every node accepts the traffic, but a status lists only this many.
 const ADDRESSES_MAX: usize = 16;
@@ -36,8 +37,12 @@ fn add_node_addresses(state: &State, object: &mut Value) -> u64 {
     let up = state.nodes().filter(|it| !it.is_down());
     let addresses = BTreeSet::from_iter(up.map(|it| it.advertised_addresses()[0]));
     let points = addresses.into_iter().take(ADDRESSES_MAX);
-    let points = points.map(|ip| json!({"ip": ip})).collect();
-    json::set(&mut object["status"]["loadBalancer"], "ingress", points);
+    let points = Value::from_iter(points.map(|ip| json!({"ip": ip})));
+    k8s::Object::edit(object)
+        .status()
+        .load_balancer()
+        .ingress()
+        .set_unless_empty(points);
     state.nodes().map(|it| it.meta.version).max().unwrap_or(0)
 }
 
@@ -46,24 +51,27 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
     let name = &*document.key.name;
     let mut service = document.json();
     let mut version = document.meta.version;
-    let spec = &mut service["spec"];
-    if let Some(native) =
-        native(state, (namespace, name)).filter(|_| spec["type"] != "ExternalName")
-    {
+    let written = k8s::Service::new(&service).spec();
+    let has_address = written.type_() != "ExternalName";
+    let has_families = !written.ip_families().is_empty();
+    let has_family_policy = written.ip_family_policy().is_some();
+    let mut shown = k8s::Service::edit(&mut service);
+    if let Some(native) = native(state, (namespace, name)).filter(|_| has_address) {
         let address = native
             .address
             .map_or_else(|| "None".to_owned(), |it| it.to_string());
-        spec["clusterIPs"] = json!([address]);
-        spec["clusterIP"] = address.into();
-        if spec["ipFamilies"].is_null() {
-            spec["ipFamilies"] = json!(["IPv4"]);
+        let mut spec = shown.spec();
+        spec.cluster_ips().set(json!([address]));
+        spec.cluster_ip().set(address);
+        if !has_families {
+            spec.ip_families().set(json!(["IPv4"]));
         }
-        if spec["ipFamilyPolicy"].is_null() {
-            spec["ipFamilyPolicy"] = "SingleStack".into();
+        if !has_family_policy {
+            spec.ip_family_policy().set("SingleStack");
         }
         version = version.max(native.meta.version);
     }
-    service["status"] = json!({"loadBalancer": {}});
+    shown.status().set(json!({"loadBalancer": {}}));
     if let Some(balancer) = state.selector_service(&load_balancer_name(namespace, name)) {
         let nodes = add_node_addresses(state, &mut service);
         version = version.max(balancer.meta.version).max(nodes);
@@ -87,15 +95,16 @@ pub(crate) fn ingress(state: &State, document: &Document) -> Value {
     let mut ingress = document.json();
     let classes = state.documents_written(Kind::IngressClass.key());
     let mut version = document.meta.version.max(classes);
-    let annotation = &ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"];
-    let class = ingress["spec"]["ingressClassName"]
-        .as_str()
-        .or(annotation.as_str());
+    let class = k8s::Ingress::new(&ingress).class_name();
     let is_served = class.is_none_or(|class| {
         let class = json::document(state, Kind::IngressClass, "", class);
-        class.is_some_and(|it| text(&it.json()["spec"]["controller"]) == INGRESS_CONTROLLER)
+        class.is_some_and(|it| {
+            k8s::IngressClass::new(&it.json()).spec().controller() == INGRESS_CONTROLLER
+        })
     });
-    ingress["status"] = json!({"loadBalancer": {}});
+    k8s::Ingress::edit(&mut ingress)
+        .status()
+        .set(json!({"loadBalancer": {}}));
     if is_served {
         version = version.max(add_node_addresses(state, &mut ingress));
     }

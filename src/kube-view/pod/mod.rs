@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::TASK_ANNOTATION;
 use swarmr_kube_model::selector::Filter;
 use swarmr_spec::kubernetes::{self, WorkloadKind};
@@ -23,7 +24,7 @@ use self::find::Pod;
 use self::status::{Host, Status, Time};
 use self::template::Template;
 use crate::delta::Delta;
-use crate::json::{self, push};
+use crate::json::{self};
 use crate::{Change, workload};
 
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
@@ -80,11 +81,13 @@ pub(crate) fn candidates(delta: &Delta<'_>) -> Vec<Change> {
 /// Removes what the view of a bare pod adds to its `stored` document.
 pub(crate) fn remove_computed(pod: &mut Value, stored: &Value) {
     json::remove_annotation(pod, TASK_ANNOTATION);
-    if stored["spec"]["nodeName"].is_null() {
-        json::remove(&mut pod["spec"], "nodeName");
+    let stored = k8s::Pod::new(stored).spec();
+    let mut pod = k8s::Pod::edit(pod);
+    if stored.node_name().is_empty() {
+        pod.spec().node_name().take();
     }
-    if !template::has_token_volume(&stored["spec"]) {
-        template::remove_token(&mut pod["spec"]);
+    if !template::has_token_volume(stored) {
+        template::remove_token(pod.spec().json());
     }
 }
 
@@ -161,12 +164,22 @@ impl<'a> Renderer<'a> {
                 .service
                 .and_then(|it| self.state.service(it));
             let native = native.or(service.map(|it| &it.spec));
-            let template = Template::new(object["spec"].take(), native.map(AsRef::as_ref));
-            object["status"] = json!(self.status(pod, &template, host.as_deref()));
-            object["spec"] = template.spec;
+            let template = Template::new(
+                k8s::Pod::edit(&mut object).spec().take(),
+                native.map(AsRef::as_ref),
+            );
+            k8s::Pod::edit(&mut object).status().set(json!(self.status(
+                pod,
+                &template,
+                host.as_deref()
+            )));
+            k8s::Pod::edit(&mut object).spec().set(template.spec);
             json::set_version(&mut object, version(self.state, pod));
             if let Some(task) = pod.task {
-                object["metadata"]["annotations"][TASK_ANNOTATION] = task.id.to_string().into();
+                k8s::Pod::edit(&mut object)
+                    .metadata()
+                    .annotations()
+                    .insert(TASK_ANNOTATION, task.id.to_string());
             }
         } else {
             let (task, native) = pod.task.zip(native)?;
@@ -177,13 +190,18 @@ impl<'a> Renderer<'a> {
                 "metadata": self.metadata(pod, task, &shared, self.state.pod_labels(task)),
                 "status": self.status(pod, &shared.template, host.as_deref()),
             });
-            object["spec"] = shared.template.spec.clone();
+            k8s::Pod::edit(&mut object)
+                .spec()
+                .set(shared.template.spec.clone());
             if has_identity(native) {
-                self.add_identity(&mut object["spec"], task, native);
+                self.add_identity(k8s::Pod::edit(&mut object).spec().json(), task, native);
             }
         }
         if let Some(host) = host {
-            object["spec"]["nodeName"] = host.name.as_str().into();
+            k8s::Pod::edit(&mut object)
+                .spec()
+                .node_name()
+                .set(host.name.as_str());
         }
         Some(object)
     }
@@ -223,7 +241,8 @@ impl<'a> Renderer<'a> {
         let key = (task.service, task.spec_version, task.slot.run());
         let shared = self.shared.entry(key).or_insert_with(|| {
             let template = Template::of_tasks(native, namespace);
-            let is_uniform = !has_identity(native) && template.spec["nodeName"].is_null();
+            let is_uniform =
+                !has_identity(native) && k8s::PodSpec::new(&template.spec).node_name().is_empty();
             let open_spec = is_uniform.then(|| {
                 let mut spec = Vec::new();
                 json::write(&mut spec, &template.spec);
@@ -312,8 +331,10 @@ impl<'a> Renderer<'a> {
         let Some(workload) = native.workload() else {
             return;
         };
-        spec["hostname"] = self.state.pod_hostname(task).into();
-        json::set(spec, "subdomain", workload.subdomain.as_str().into());
+        let mut spec = k8s::PodSpec::edit(spec);
+        spec.hostname().set(self.state.pod_hostname(task));
+        spec.subdomain()
+            .set_unless_empty(workload.subdomain.as_str());
         let ordinal = task.slot.number().unwrap_or(0).saturating_sub(1);
         let suffix = format!("-{}-{ORDINAL}", workload.name);
         for name in workload
@@ -322,13 +343,9 @@ impl<'a> Renderer<'a> {
             .filter_map(|it| it.strip_suffix(&suffix))
         {
             let claim = json!({"claimName": format!("{name}-{}-{ordinal}", workload.name)});
-            if let Some(Value::Array(volumes)) = spec.get_mut("volumes") {
-                volumes.retain(|it| it["name"] != name);
-            }
-            push(
-                &mut spec["volumes"],
-                json!({"name": name, "persistentVolumeClaim": claim}),
-            );
+            spec.volumes().retain(|it| it.name() != name);
+            spec.volumes()
+                .push(json!({"name": name, "persistentVolumeClaim": claim}));
         }
     }
 }

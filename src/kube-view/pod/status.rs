@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use serde::Serialize;
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::time;
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::Node;
@@ -222,7 +223,7 @@ impl<'a> Status<'a> {
         };
         if status.phase == "Failed" {
             status.message = task.status.err.as_str();
-            let deadline = template.spec["activeDeadlineSeconds"].as_i64();
+            let deadline = k8s::PodSpec::new(&template.spec).active_deadline_seconds();
             let lifetime = task.status.applied_at - created_at;
             let is_overdue = deadline.is_some_and(|it| lifetime >= Nanos::from_secs(it));
             status.reason = match task.status.state {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_spec::extension::{ContainerRef, ContainerRole};
 use swarmr_spec::namespace::short_name;
 use swarmr_spec::policy::RestartCondition;
@@ -11,7 +12,7 @@ use swarmr_spec::{ContainerSpec, ServiceSpec};
 use swarmr_state::objects::task_labels::SHORT_NAME_LABEL;
 
 use super::template::quantities;
-use crate::json::{compact, push};
+use crate::json::compact;
 
 /// Returns a service's labels, with the one that names it.
 pub(crate) fn labels(spec: &ServiceSpec, namespace: &str) -> Labels {
@@ -38,23 +39,25 @@ pub(super) fn template(spec: &ServiceSpec, namespace: &str) -> Value {
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
     });
-    if spec.networks().iter().any(|it| it.target == "host") {
-        pod["hostNetwork"] = true.into();
-    }
+    let mut shown = k8s::PodSpec::edit(&mut pod);
+    shown
+        .host_network()
+        .set_unless_empty(spec.networks().iter().any(|it| it.target == "host"));
     for init in spec.swarmr.iter().flat_map(|it| &it.init_containers) {
         let container = process(&init.name, &init.container(main.spec));
-        push(&mut pod["initContainers"], container);
+        shown.init_containers().push(container);
     }
     for native in spec.containers() {
         let mut container = container(spec, native);
         if native.role == ContainerRole::Sidecar {
-            container["restartPolicy"] = "Always".into();
+            k8s::Container::edit(&mut container)
+                .restart_policy()
+                .set("Always");
         }
-        let list = match native.role {
-            ContainerRole::Init | ContainerRole::Sidecar => "initContainers",
-            ContainerRole::Main | ContainerRole::Peer => "containers",
-        };
-        push(&mut pod[list], container);
+        match native.role {
+            ContainerRole::Init | ContainerRole::Sidecar => shown.init_containers().push(container),
+            ContainerRole::Main | ContainerRole::Peer => shown.containers().push(container),
+        }
     }
     let mut labels = labels(spec, namespace);
     let own = main
@@ -86,13 +89,9 @@ fn process(name: &str, spec: &ContainerSpec) -> Value {
 
 fn container(spec: &ServiceSpec, native: ContainerRef<'_>) -> Value {
     let mut container = process(native.name, native.spec);
-    for (key, amounts) in [
-        ("requests", native.reservations()),
-        ("limits", native.limits()),
-    ] {
-        for (resource, amount) in amounts.into_iter().flat_map(quantities) {
-            container["resources"][key][resource] = amount;
-        }
+    let mut shown = k8s::Container::edit(&mut container);
+    for (bound, resource, amount) in quantities(native) {
+        shown.resources().list(bound).insert(resource, amount);
     }
     let mut ports = BTreeMap::new();
     let is_main = native.role == ContainerRole::Main;
@@ -111,7 +110,7 @@ fn container(spec: &ServiceSpec, native: ContainerRef<'_>) -> Value {
             "hostPort": on_host,
             "protocol": protocol_name(protocol),
         });
-        push(&mut container["ports"], compact(port, &[]));
+        shown.ports().push(compact(port, &[]));
     }
     container
 }

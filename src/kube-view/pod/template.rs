@@ -1,19 +1,17 @@
 //! The part of a pod that all tasks of one spec share.
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s::{self, Bound};
 use swarmr_kube_model::names::ROOT_CA;
-use swarmr_kube_model::quantity::Quantity;
 use swarmr_kube_model::{Kind, complete};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::ContainerRef;
-use swarmr_spec::service::Resources;
 
 use super::swarm;
-use crate::json::{self, items, push, text};
+use crate::json::{self};
 
 const TOKEN_VOLUME: &str = "kube-api-access";
 const TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-const CONTAINER_LISTS: [&str; 2] = ["initContainers", "containers"];
 
 /// Returns the pod template of a workload, or the equivalent of a Swarm service's spec.
 pub(crate) fn pod_template(spec: &ServiceSpec, namespace: &str) -> Value {
@@ -46,49 +44,50 @@ pub(super) struct Container {
 impl Template {
     /// Returns the spec of a task's pod, with the defaults that apply only to pods.
     pub(super) fn of_tasks(native: &ServiceSpec, namespace: &str) -> Self {
-        let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}});
-        pod["spec"] = pod_template(native, namespace)["spec"].take();
-        for_each_container(&mut pod["spec"], native, add_default_resources);
+        let mut spec = k8s::PodTemplateSpec::edit(&mut pod_template(native, namespace))
+            .spec()
+            .take();
+        for_each_container(&mut spec, native, add_default_resources);
         if let Some(workload) = native
             .workload()
             .filter(|it| !it.service_account.is_empty())
         {
-            pod["spec"]["serviceAccountName"] = workload.service_account.as_str().into();
+            k8s::PodSpec::edit(&mut spec)
+                .service_account_name()
+                .set(workload.service_account.as_str());
         }
+        let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}});
+        k8s::Pod::edit(&mut pod).spec().set(spec);
         complete(Kind::Pod.resource(), &mut pod, None);
-        let mut spec = pod["spec"].take();
-        spec["priority"] = native.priority().into();
-        Self::new(spec, Some(native))
+        let mut pod = k8s::Pod::edit(&mut pod);
+        pod.spec().priority().set(native.priority());
+        Self::new(pod.spec().take(), Some(native))
     }
 
     pub(super) fn new(mut spec: Value, native: Option<&ServiceSpec>) -> Self {
         if let Some(native) = native {
             add_token(&mut spec, native);
         }
-        let [init_containers, mut containers] = CONTAINER_LISTS.map(|list| {
-            let containers = items(&spec[list]).iter().map(|it| Container {
-                name: text(&it["name"]).to_owned(),
-                image: text(&it["image"]).to_owned(),
-                completes: list == "initContainers" && it["restartPolicy"] != "Always",
-            });
-            containers.collect::<Vec<_>>()
-        });
+        let pod = k8s::PodSpec::new(&spec);
+        let describe = |container: k8s::Container<'_>, completes| Container {
+            name: container.name().to_owned(),
+            image: container.image().to_owned(),
+            completes,
+        };
+        let mut containers = Vec::from_iter(pod.containers().map(|it| describe(it, false)));
         containers.sort_by(|a, b| a.name.cmp(&b.name));
         Self {
-            init_containers,
+            init_containers: pod
+                .init_containers()
+                .map(|it| describe(it, !it.is_sidecar()))
+                .collect(),
             containers,
-            qos_class: qos_class(&spec),
-            grace_seconds: spec["terminationGracePeriodSeconds"].as_i64().unwrap_or(30),
-            uses_host_network: spec["hostNetwork"] == true,
+            qos_class: qos_class(pod),
+            grace_seconds: pod.termination_grace_period_seconds().unwrap_or(30),
+            uses_host_network: pod.host_network(),
             spec,
         }
     }
-}
-
-fn containers_mut(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
-    let fields = spec.as_object_mut().into_iter().flatten();
-    let lists = fields.filter(|(key, _)| CONTAINER_LISTS.contains(&key.as_str()));
-    lists.filter_map(|(_, it)| it.as_array_mut()).flatten()
 }
 
 fn for_each_container(
@@ -96,8 +95,11 @@ fn for_each_container(
     native: &ServiceSpec,
     mut change: impl FnMut(&mut Value, ContainerRef<'_>),
 ) {
-    for container in containers_mut(spec) {
-        if let Some(native) = native.containers().find(|it| container["name"] == it.name) {
+    for container in k8s::containers_mut(spec) {
+        if let Some(native) = native
+            .containers()
+            .find(|it| k8s::Container::new(container).name() == it.name)
+        {
             change(container, native);
         }
     }
@@ -105,39 +107,56 @@ fn for_each_container(
 
 /// Adds the native amounts that the template lacks, such as the defaults of a LimitRange.
 fn add_default_resources(container: &mut Value, native: ContainerRef<'_>) {
-    let limits = container["resources"]["limits"].clone();
-    for (key, amounts) in [
-        ("requests", native.reservations()),
-        ("limits", native.limits()),
-    ] {
-        for (resource, amount) in amounts.into_iter().flat_map(quantities) {
-            // A request defaults to the limit, in the limit's own notation.
-            if limits[resource].is_null() && container["resources"][key][resource].is_null() {
-                container["resources"][key][resource] = amount;
-            }
-        }
+    let written = k8s::Container::new(container).resources();
+    let mut missing = Vec::from_iter(quantities(native));
+    // A request defaults to the limit, in the limit's own notation.
+    missing.retain(|(bound, resource, _)| {
+        !written
+            .limits()
+            .get(resource)
+            .or(written.list(*bound).get(resource))
+            .is_set()
+    });
+    for (bound, resource, amount) in missing {
+        k8s::Container::edit(container)
+            .resources()
+            .list(bound)
+            .insert(resource, amount);
     }
 }
 
-pub(super) fn quantities(amounts: &Resources) -> impl Iterator<Item = (&'static str, Value)> {
-    let cpu = (amounts.nano_cpus > 0).then(|| ("cpu", json::cpu(amounts.nano_cpus)));
-    let memory = (amounts.memory_bytes > 0).then(|| ("memory", json::bytes(amounts.memory_bytes)));
-    cpu.into_iter().chain(memory)
+/// Returns a container's requests and limits, with the name of each resource.
+pub(super) fn quantities(
+    native: ContainerRef<'_>,
+) -> impl Iterator<Item = (Bound, &'static str, Value)> {
+    let lists = [
+        (Bound::Request, native.reservations()),
+        (Bound::Limit, native.limits()),
+    ];
+    let lists = lists
+        .into_iter()
+        .filter_map(|(bound, amounts)| Some((bound, amounts?)));
+    lists.flat_map(|(bound, amounts)| {
+        let cpu = (amounts.nano_cpus > 0).then(|| (bound, "cpu", json::cpu(amounts.nano_cpus)));
+        let memory = (amounts.memory_bytes > 0)
+            .then(|| (bound, "memory", json::bytes(amounts.memory_bytes)));
+        cpu.into_iter().chain(memory)
+    })
 }
 
 /// Shows the service account's files in the containers into which lowering mounted them.
 fn add_token(spec: &mut Value, native: &ServiceSpec) {
-    if !native.is_workload() || has_token_volume(spec) {
+    if !native.is_workload() || has_token_volume(k8s::PodSpec::new(spec)) {
         return;
     }
     let mut is_mounted = false;
     for_each_container(spec, native, |container, native| {
-        let mut own = items(&container["volumeMounts"]).iter();
+        let mut own = k8s::Container::new(container).volume_mounts();
         if (native.options.volume_mounts.iter()).any(|it| it.target == TOKEN_PATH)
-            && !own.any(|it| it["mountPath"] == TOKEN_PATH)
+            && !own.any(|it| it.mount_path() == TOKEN_PATH)
         {
             let mount = json!({"name": TOKEN_VOLUME, "mountPath": TOKEN_PATH, "readOnly": true});
-            push(&mut container["volumeMounts"], mount);
+            k8s::Container::edit(container).volume_mounts().push(mount);
             is_mounted = true;
         }
     });
@@ -150,35 +169,43 @@ fn add_token(spec: &mut Value, native: &ServiceSpec) {
         ]);
         let projected = json!({"defaultMode": 0o644, "sources": sources});
         let volume = json!({"name": TOKEN_VOLUME, "projected": projected});
-        push(&mut spec["volumes"], volume);
+        k8s::PodSpec::edit(spec).volumes().push(volume);
     }
 }
 
-pub(super) fn has_token_volume(spec: &Value) -> bool {
-    (items(&spec["volumes"]).iter()).any(|it| it["name"] == TOKEN_VOLUME)
+pub(super) fn has_token_volume(spec: k8s::PodSpec<'_>) -> bool {
+    spec.volumes().any(|it| it.name() == TOKEN_VOLUME)
 }
 
 /// Reverses [`add_token`].
 pub(super) fn remove_token(spec: &mut Value) {
-    let remove = |object: &mut Value, list: &str| {
-        let others = items(&object[list]).iter();
-        let others = others.filter(|it| it["name"] != TOKEN_VOLUME).cloned();
-        let others = others.collect();
-        json::set(object, list, others);
-    };
-    remove(spec, "volumes");
-    containers_mut(spec).for_each(|container| remove(container, "volumeMounts"));
+    k8s::PodSpec::edit(spec)
+        .volumes()
+        .retain(|it| it.name() != TOKEN_VOLUME);
+    for container in k8s::containers_mut(spec) {
+        k8s::Container::edit(container)
+            .volume_mounts()
+            .retain(|it| it.name() != TOKEN_VOLUME);
+    }
 }
 
-fn qos_class(spec: &Value) -> &'static str {
+fn qos_class(spec: k8s::PodSpec<'_>) -> &'static str {
     let mut has_any = false;
     let mut is_guaranteed = true;
-    for container in CONTAINER_LISTS.iter().flat_map(|list| items(&spec[list])) {
+    for container in spec.all_containers() {
         for resource in ["cpu", "memory"] {
-            let [request, limit] = ["requests", "limits"].map(|key| {
-                let amount = Quantity::from_json(&container["resources"][key][resource]);
-                amount.map_or(0, |it| it.milli())
-            });
+            let request = container
+                .resources()
+                .requests()
+                .get(resource)
+                .milli()
+                .unwrap_or(0);
+            let limit = container
+                .resources()
+                .limits()
+                .get(resource)
+                .milli()
+                .unwrap_or(0);
             has_any |= request > 0 || limit > 0;
             is_guaranteed &= limit > 0 && request == limit;
         }

@@ -3,63 +3,87 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::quantity::Quantity;
 use swarmr_spec::Timestamp;
 
-use super::column::{Column, NONE, condition, is_terminating, join, or, scalar, since};
-use crate::json::{entries, items, lookup, number, text};
+use super::column::{Column, NONE, condition, join, or, scalar, since};
+use crate::json::number;
 
 const UNKNOWN: &str = "<unknown>";
 
 pub(super) fn namespace(now: Timestamp) -> Vec<Column> {
-    let status = Column::field("Status", "status.phase");
+    let status = Column::text("Status", |it| k8s::Namespace::new(it).status().phase());
     vec![Column::name(), status, Column::age(now)]
 }
 
 pub(super) fn node(now: Timestamp) -> Vec<Column> {
     let address = |name, kind: &'static str| {
         Column::new(name, move |node| {
-            let mut addresses = items(&node["status"]["addresses"]).iter();
-            let found = addresses.find(|it| it["type"] == kind);
-            found.map_or(NONE, |it| text(&it["address"])).to_owned()
+            let mut addresses = k8s::Node::new(node).status().addresses();
+            let found = addresses.find(|it| it.type_() == kind);
+            found.map_or(NONE, |it| it.address()).to_owned()
         })
     };
-    let runtime = "status.nodeInfo.containerRuntimeVersion";
     vec![
         Column::name(),
         Column::new("Status", |node| {
-            let status = match condition(node, "Ready")["status"].as_str() {
+            let status = match condition(node, "Ready").map(|it| it.status()) {
                 Some("True") => "Ready",
                 Some(_) => "NotReady",
                 None => "Unknown",
             };
-            if node["spec"]["unschedulable"] == true {
+            if k8s::Node::new(node).spec().unschedulable() {
                 format!("{status},SchedulingDisabled")
             } else {
                 status.to_owned()
             }
         }),
         Column::new("Roles", |node| {
-            let roles = entries(&node["metadata"]["labels"]).filter_map(|(key, value)| {
-                let role = key.strip_prefix("node-role.kubernetes.io/");
-                role.or_else(|| (key == "kubernetes.io/role").then(|| text(value)))
-            });
+            let roles =
+                k8s::Node::new(node)
+                    .metadata()
+                    .labels()
+                    .iter()
+                    .filter_map(|(key, value)| {
+                        let role = key.strip_prefix("node-role.kubernetes.io/");
+                        role.or_else(|| (key == "kubernetes.io/role").then_some(value))
+                    });
             let roles: BTreeSet<&str> = roles.filter(|it| !it.is_empty()).collect();
             or(join(roles, ","), NONE)
         }),
         Column::age(now),
-        Column::field("Version", "status.nodeInfo.kubeletVersion"),
+        Column::text("Version", |it| {
+            k8s::Node::new(it).status().node_info().kubelet_version()
+        }),
         address("Internal-IP", "InternalIP").wide(),
         address("External-IP", "ExternalIP").wide(),
-        Column::field_or("OS-Image", "status.nodeInfo.osImage", UNKNOWN).wide(),
-        Column::field_or("Kernel-Version", "status.nodeInfo.kernelVersion", UNKNOWN).wide(),
-        Column::field_or("Container-Runtime", runtime, UNKNOWN).wide(),
+        Column::text("OS-Image", |it| {
+            k8s::Node::new(it).status().node_info().os_image()
+        })
+        .or(UNKNOWN)
+        .wide(),
+        Column::text("Kernel-Version", |it| {
+            k8s::Node::new(it).status().node_info().kernel_version()
+        })
+        .or(UNKNOWN)
+        .wide(),
+        Column::text("Container-Runtime", |it| {
+            k8s::Node::new(it)
+                .status()
+                .node_info()
+                .container_runtime_version()
+        })
+        .or(UNKNOWN)
+        .wide(),
     ]
 }
 
 fn data() -> Column {
     Column::new("Data", |it| {
-        entries(&it["data"]).count() + entries(&it["binaryData"]).count()
+        // A Secret has no binary data.
+        let object = k8s::ConfigMap::new(it);
+        object.data().len() + object.binary_data().len()
     })
 }
 
@@ -68,12 +92,12 @@ pub(super) fn config_map(now: Timestamp) -> Vec<Column> {
 }
 
 pub(super) fn secret(now: Timestamp) -> Vec<Column> {
-    let kind = Column::field("Type", "type");
+    let kind = Column::text("Type", |it| k8s::Secret::new(it).type_());
     vec![Column::name(), kind, data(), Column::age(now)]
 }
 
 pub(super) fn service_account(now: Timestamp) -> Vec<Column> {
-    let secrets = Column::new("Secrets", |it| items(&it["secrets"]).len());
+    let secrets = Column::new("Secrets", |it| k8s::ServiceAccount::new(it).secrets().len());
     vec![Column::name(), secrets, Column::age(now)]
 }
 
@@ -81,51 +105,98 @@ pub(super) fn claim(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
         phase(),
-        Column::field("Volume", "spec.volumeName"),
-        Column::field("Capacity", "status.capacity.storage"),
-        access_modes("status.accessModes"),
-        Column::field("StorageClass", "spec.storageClassName"),
+        Column::text("Volume", |it| {
+            k8s::PersistentVolumeClaim::new(it).spec().volume_name()
+        }),
+        Column::text("Capacity", |it| {
+            k8s::PersistentVolumeClaim::new(it)
+                .status()
+                .capacity()
+                .get("storage")
+                .as_str()
+        }),
+        access_modes(|it| k8s::PersistentVolumeClaim::new(it).status().access_modes()),
+        Column::text("StorageClass", |it| {
+            k8s::PersistentVolumeClaim::new(it)
+                .spec()
+                .storage_class_name()
+                .unwrap_or_default()
+        }),
         attributes_class(),
         Column::age(now),
-        Column::field_or("VolumeMode", "spec.volumeMode", "<unset>").wide(),
+        Column::text("VolumeMode", |it| {
+            k8s::PersistentVolumeClaim::new(it)
+                .spec()
+                .volume_mode()
+                .unwrap_or_default()
+        })
+        .or("<unset>")
+        .wide(),
     ]
 }
 
 pub(super) fn volume(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
-        Column::field("Capacity", "spec.capacity.storage"),
-        access_modes("spec.accessModes"),
-        Column::field("Reclaim Policy", "spec.persistentVolumeReclaimPolicy"),
-        phase(),
-        Column::new("Claim", |it| match &it["spec"]["claimRef"] {
-            Value::Null => String::new(),
-            claim => format!("{}/{}", text(&claim["namespace"]), text(&claim["name"])),
+        Column::text("Capacity", |it| {
+            k8s::PersistentVolume::new(it)
+                .spec()
+                .capacity()
+                .get("storage")
+                .as_str()
         }),
-        Column::field("StorageClass", "spec.storageClassName"),
+        access_modes(|it| k8s::PersistentVolume::new(it).spec().access_modes()),
+        Column::text("Reclaim Policy", |it| {
+            k8s::PersistentVolume::new(it)
+                .spec()
+                .persistent_volume_reclaim_policy()
+        }),
+        phase(),
+        Column::new("Claim", |it| {
+            let claim = k8s::PersistentVolume::new(it).spec().claim_ref().if_set();
+            scalar(claim.map(|it| format!("{}/{}", it.namespace(), it.name())))
+        }),
+        Column::text("StorageClass", |it| {
+            k8s::PersistentVolume::new(it).spec().storage_class_name()
+        }),
         attributes_class(),
-        Column::field("Reason", "status.reason"),
+        Column::text("Reason", |it| {
+            k8s::PersistentVolume::new(it).status().reason()
+        }),
         Column::age(now),
-        Column::field_or("VolumeMode", "spec.volumeMode", "<unset>").wide(),
+        Column::text("VolumeMode", |it| {
+            k8s::PersistentVolume::new(it)
+                .spec()
+                .volume_mode()
+                .unwrap_or_default()
+        })
+        .or("<unset>")
+        .wide(),
     ]
 }
 
 fn phase() -> Column {
-    Column::new("Status", |it| {
-        if is_terminating(it) {
-            "Terminating".to_owned()
+    Column::text("Status", |it| {
+        if k8s::metadata(it).is_deleting() {
+            "Terminating"
         } else {
-            scalar(&it["status"]["phase"])
+            k8s::Object::new(it).status().phase()
         }
     })
 }
 
+/// A PersistentVolume has the same field.
 fn attributes_class() -> Column {
-    let path = "spec.volumeAttributesClassName";
-    Column::field_or("VolumeAttributesClass", path, "<unset>")
+    Column::text("VolumeAttributesClass", |it| {
+        k8s::PersistentVolumeClaim::new(it)
+            .spec()
+            .volume_attributes_class_name()
+            .unwrap_or_default()
+    })
+    .or("<unset>")
 }
 
-fn access_modes(path: &'static str) -> Column {
+fn access_modes(modes: fn(&Value) -> k8s::List<'_, &str>) -> Column {
     const MODES: [(&str, &str); 4] = [
         ("ReadWriteOnce", "RWO"),
         ("ReadOnlyMany", "ROX"),
@@ -133,10 +204,9 @@ fn access_modes(path: &'static str) -> Column {
         ("ReadWriteOncePod", "RWOP"),
     ];
     Column::new("Access Modes", move |it| {
-        let modes = items(lookup(it, path));
         let present = MODES
             .iter()
-            .filter(|it| modes.iter().any(|mode| mode == it.0));
+            .filter(|(name, _)| modes(it).any(|mode| mode == *name));
         join(present.map(|it| it.1), ",")
     })
 }
@@ -145,20 +215,30 @@ pub(super) fn storage_class(now: Timestamp) -> Vec<Column> {
     let default = "storageclass.kubernetes.io/is-default-class";
     vec![
         Column::new("Name", move |it| {
-            let metadata = &it["metadata"];
-            let name = text(&it["metadata"]["name"]);
-            if metadata["annotations"][default] == "true" {
+            let metadata = k8s::metadata(it);
+            let name = metadata.name();
+            if metadata.annotations().get(default) == "true" {
                 format!("{name} (default)")
             } else {
                 name.to_owned()
             }
         })
         .as_name(),
-        Column::field("Provisioner", "provisioner"),
-        Column::field_or("ReclaimPolicy", "reclaimPolicy", "Delete"),
-        Column::field_or("VolumeBindingMode", "volumeBindingMode", "Immediate"),
+        Column::text("Provisioner", |it| k8s::StorageClass::new(it).provisioner()),
+        Column::text("ReclaimPolicy", |it| {
+            k8s::StorageClass::new(it)
+                .reclaim_policy()
+                .unwrap_or_default()
+        })
+        .or("Delete"),
+        Column::text("VolumeBindingMode", |it| {
+            k8s::StorageClass::new(it)
+                .volume_binding_mode()
+                .unwrap_or_default()
+        })
+        .or("Immediate"),
         Column::new("AllowVolumeExpansion", |it| {
-            it["allowVolumeExpansion"] == true
+            k8s::StorageClass::new(it).allow_volume_expansion() == Some(true)
         }),
         Column::age(now),
     ]
@@ -167,21 +247,38 @@ pub(super) fn storage_class(now: Timestamp) -> Vec<Column> {
 pub(super) fn priority_class(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
-        Column::new("Value", |it| it["value"].as_i64().unwrap_or(0)).of_type("integer"),
-        Column::new("Global-Default", |it| it["globalDefault"] == true).of_type("boolean"),
+        Column::new("Value", |it| {
+            k8s::PriorityClass::new(it).value().unwrap_or(0)
+        })
+        .of_type("integer"),
+        Column::new("Global-Default", |it| {
+            k8s::PriorityClass::new(it).global_default()
+        })
+        .of_type("boolean"),
         Column::age(now),
-        Column::field("PreemptionPolicy", "preemptionPolicy"),
+        Column::text("PreemptionPolicy", |it| {
+            k8s::PriorityClass::new(it)
+                .preemption_policy()
+                .unwrap_or_default()
+        }),
     ]
 }
 
 pub(super) fn quota(now: Timestamp) -> Vec<Column> {
     let usage = |name, of_limits: bool| {
         Column::new(name, move |quota| {
-            let hard = entries(&quota["status"]["hard"]);
+            let hard = k8s::ResourceQuota::new(quota).status().hard().iter();
             let hard = hard.filter(|it| it.0.starts_with("limits.") == of_limits);
             let usage = hard.map(|(resource, hard)| {
-                let used = or(scalar(&quota["status"]["used"][resource]), "0");
-                format!("{resource}: {used}/{}", scalar(hard))
+                let used = or(
+                    k8s::ResourceQuota::new(quota)
+                        .status()
+                        .used()
+                        .get(resource)
+                        .as_str(),
+                    "0",
+                );
+                format!("{resource}: {used}/{}", hard.as_str())
             });
             join(usage, ", ")
         })
@@ -195,45 +292,52 @@ pub(super) fn quota(now: Timestamp) -> Vec<Column> {
 }
 
 pub(super) fn event(now: Timestamp) -> Vec<Column> {
-    let seen = |name, paths: &'static [&'static str]| {
-        Column::new(name, move |event| {
-            let mut times = paths.iter().map(|path| lookup(event, path));
-            since(times.find(|it| !it.is_null()).unwrap_or(&Value::Null), now)
-        })
-    };
-    let last = &[
-        "series.lastObservedTime",
-        "lastTimestamp",
-        "firstTimestamp",
-        "eventTime",
-    ];
+    let first_seen = |event: k8s::Event<'_>| event.first_timestamp().or(event.event_time());
     vec![
-        seen("Last Seen", last),
-        Column::field("Type", "type"),
-        Column::field("Reason", "reason"),
+        Column::new("Last Seen", move |it| {
+            let event = k8s::Event::new(it);
+            let last = event
+                .series()
+                .last_observed_time()
+                .or(event.last_timestamp());
+            since(last.or(first_seen(event)), now)
+        }),
+        Column::text("Type", |it| k8s::Event::new(it).type_()),
+        Column::text("Reason", |it| k8s::Event::new(it).reason()),
         Column::new("Object", |it| {
-            let object = &it["involvedObject"];
-            let kind = text(&object["kind"]).to_lowercase();
-            match text(&object["name"]) {
+            let object = k8s::Event::new(it).involved_object();
+            let kind = object.kind().to_lowercase();
+            match object.name() {
                 "" => kind,
                 name => format!("{kind}/{name}"),
             }
         }),
-        Column::field("Subobject", "involvedObject.fieldPath").wide(),
+        Column::text("Subobject", |it| {
+            k8s::Event::new(it).involved_object().field_path()
+        })
+        .wide(),
         Column::new("Source", |it| {
-            let source = &it["source"];
-            let component = or(text(&source["component"]), text(&it["reportingComponent"]));
-            match or(text(&source["host"]), text(&it["reportingInstance"])) {
+            let source = k8s::Event::new(it).source();
+            let component = or(
+                source.component(),
+                k8s::Event::new(it).reporting_component(),
+            );
+            match or(source.host(), k8s::Event::new(it).reporting_instance()) {
                 host if host.is_empty() => component,
                 host => format!("{component}, {host}"),
             }
         })
         .wide(),
-        Column::new("Message", |it| text(&it["message"]).trim().to_owned()),
-        seen("First Seen", &last[2..]).wide(),
+        Column::new("Message", |it| {
+            k8s::Event::new(it).message().trim().to_owned()
+        }),
+        Column::new("First Seen", move |it| {
+            since(first_seen(k8s::Event::new(it)), now)
+        })
+        .wide(),
         Column::new("Count", |it| {
-            let series = it["series"]["count"].as_u64();
-            series.unwrap_or_else(|| number(&it["count"]).max(1))
+            let series = checked::<u64>(k8s::Event::new(it).series().count());
+            series.unwrap_or_else(|| number(k8s::Event::new(it).count()).max(1))
         })
         .wide(),
         Column::name().wide(),
@@ -241,19 +345,24 @@ pub(super) fn event(now: Timestamp) -> Vec<Column> {
 }
 
 pub(super) fn lease(now: Timestamp) -> Vec<Column> {
-    let holder = Column::field("Holder", "spec.holderIdentity");
+    let holder = Column::text("Holder", |it| {
+        k8s::Lease::new(it)
+            .spec()
+            .holder_identity()
+            .unwrap_or_default()
+    });
     vec![Column::name(), holder, Column::age(now)]
 }
 
 pub(super) fn binding(now: Timestamp) -> Vec<Column> {
     let subjects = |name, kind: &'static str| {
         Column::new(name, move |binding| {
-            let subjects = items(&binding["subjects"]).iter();
+            let subjects = k8s::RoleBinding::new(binding).subjects();
             let names = subjects
-                .filter(|it| it["kind"] == kind)
+                .filter(|it| it.kind() == kind)
                 .map(|it| match kind {
-                    "ServiceAccount" => format!("{}/{}", text(&it["namespace"]), text(&it["name"])),
-                    _ => text(&it["name"]).to_owned(),
+                    "ServiceAccount" => format!("{}/{}", it.namespace(), it.name()),
+                    _ => it.name().to_owned(),
                 });
             join(names, ", ")
         })
@@ -262,8 +371,8 @@ pub(super) fn binding(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
         Column::new("Role", |it| {
-            let role = &it["roleRef"];
-            format!("{}/{}", text(&role["kind"]), text(&role["name"]))
+            let role = k8s::RoleBinding::new(it).role_ref();
+            format!("{}/{}", role.kind(), role.name())
         }),
         Column::age(now),
         subjects("Users", "User"),
@@ -275,19 +384,24 @@ pub(super) fn binding(now: Timestamp) -> Vec<Column> {
 pub(super) fn metrics() -> Vec<Column> {
     let total = |resource: &'static str| {
         Column::new(resource, move |it| {
-            let parts = items(&it["containers"]).iter().chain([it]);
-            let amounts = parts.filter_map(|it| Quantity::from_json(&it["usage"][resource]));
+            let containers = k8s::PodMetrics::new(it).containers().map(|it| it.usage());
+            let usages = containers.chain([k8s::NodeMetrics::new(it).usage()]);
+            let amounts = usages.map(|it| it.get(resource));
             let total = match resource {
-                "cpu" => {
-                    Quantity::from_milli(amounts.map(|it| it.milli()).fold(0, i64::saturating_add))
-                }
-                _ => {
-                    Quantity::from_bytes(amounts.map(|it| it.whole()).fold(0, i64::saturating_add))
-                }
+                "cpu" => Quantity::from_milli(
+                    amounts
+                        .filter_map(|it| it.milli())
+                        .fold(0, i64::saturating_add),
+                ),
+                _ => Quantity::from_bytes(
+                    amounts
+                        .filter_map(|it| it.whole())
+                        .fold(0, i64::saturating_add),
+                ),
             };
             total.to_string()
         })
     };
-    let window = Column::field("Window", "window");
+    let window = Column::text("Window", |it| k8s::PodMetrics::new(it).window());
     vec![Column::name(), total("cpu"), total("memory"), window]
 }

@@ -1,10 +1,10 @@
 //! The columns of a table, and the formats that their cells share.
 
 use serde_json::{Value, json};
-use swarmr_kube_model::time;
+use swarmr_kube_model::k8s;
 use swarmr_spec::{Nanos, Timestamp};
 
-use crate::json::{entries, items, lookup, number, text};
+use crate::json::number;
 
 pub(super) const NONE: &str = "<none>";
 
@@ -15,6 +15,7 @@ pub(super) struct Column {
     pub(super) description: String,
     /// Above 0, the column appears only in wide output.
     pub(super) priority: i64,
+    unset: &'static str,
     cell: Box<dyn Fn(&Value) -> Value>,
 }
 
@@ -26,31 +27,33 @@ impl Column {
             format: String::new(),
             description: String::new(),
             priority: 0,
+            unset: "",
             cell: Box::new(move |object| cell(object).into()),
         }
     }
 
-    /// A column of the value at a dotted path, as text.
-    pub(super) fn field(name: &str, path: &'static str) -> Self {
-        Self::field_or(name, path, "")
+    pub(super) fn text(name: &str, cell: fn(&Value) -> &str) -> Self {
+        Self::new(name, move |it| cell(it).to_owned())
     }
 
-    pub(super) fn field_or(name: &str, path: &'static str, unset: &'static str) -> Self {
-        Self::new(name, move |it| or(scalar(lookup(it, path)), unset))
-    }
-
-    pub(super) fn count(name: &str, path: &'static str) -> Self {
-        Self::new(name, move |it| number(lookup(it, path))).of_type("integer")
+    pub(super) fn count(name: &str, cell: fn(&Value) -> Option<i64>) -> Self {
+        Self::new(name, move |it| number(cell(it))).of_type("integer")
     }
 
     pub(super) fn name() -> Self {
-        Self::field("Name", "metadata.name").as_name()
+        Self::text("Name", |it| k8s::metadata(it).name()).as_name()
     }
 
     pub(super) fn age(now: Timestamp) -> Self {
         Self::new("Age", move |it| {
-            since(&it["metadata"]["creationTimestamp"], now)
+            since(k8s::metadata(it).creation_timestamp(), now)
         })
+    }
+
+    /// Sets the text of the cells that are empty.
+    pub(super) const fn or(mut self, unset: &'static str) -> Self {
+        self.unset = unset;
+        self
     }
 
     /// Marks the column that kubectl prefixes with the kind.
@@ -71,7 +74,10 @@ impl Column {
     }
 
     pub(super) fn cell(&self, object: &Value) -> Value {
-        (self.cell)(object)
+        match (self.cell)(object) {
+            cell if cell == "" => self.unset.into(),
+            cell => cell,
+        }
     }
 
     pub(super) fn definition(&self) -> Value {
@@ -85,13 +91,9 @@ impl Column {
     }
 }
 
-/// Formats a string, a number or a boolean. A missing value is empty.
-pub(super) fn scalar(value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    }
+/// Formats a value that may be missing.
+pub(super) fn scalar(value: Option<impl ToString>) -> String {
+    value.map(|it| it.to_string()).unwrap_or_default()
 }
 
 pub(super) fn or(text: impl Into<String>, unset: &str) -> String {
@@ -114,17 +116,14 @@ pub(super) fn first_three(parts: impl IntoIterator<Item = impl Into<String>>) ->
     }
 }
 
-pub(super) fn labels(labels: &Value) -> String {
-    let pairs = entries(labels).map(|(key, value)| format!("{key}={}", text(value)));
+pub(super) fn labels(labels: k8s::Map<'_, &str>) -> String {
+    let pairs = labels.iter().map(|(key, value)| format!("{key}={value}"));
     or(join(pairs, ","), NONE)
 }
 
 /// Returns the time that has passed since a timestamp.
-pub(super) fn since(timestamp: &Value, now: Timestamp) -> String {
-    match text(timestamp) {
-        "" => "<unknown>".to_owned(),
-        text => time::parse(text).map_or_else(|| "<invalid>".into(), |at| duration(now - at)),
-    }
+pub(super) fn since(timestamp: Option<Timestamp>, now: Timestamp) -> String {
+    timestamp.map_or_else(|| "<unknown>".to_owned(), |at| duration(now - at))
 }
 
 /// Formats a duration with two or three significant digits, as kubectl does.
@@ -151,19 +150,16 @@ pub(super) fn duration(length: Nanos) -> String {
     }
 }
 
-/// Returns the condition of that type in an object's status, or null.
-pub(super) fn condition<'a>(object: &'a Value, kind: &str) -> &'a Value {
-    let mut conditions = items(&object["status"]["conditions"]).iter();
-    let found = conditions.find(|it| it["type"] == kind);
-    found.unwrap_or(&Value::Null)
+/// Returns the condition of that type in an object's status.
+pub(super) fn condition<'a>(object: &'a Value, kind: &str) -> Option<k8s::Condition<'a>> {
+    k8s::Object::new(object)
+        .status()
+        .conditions()
+        .find(|it| it.type_() == kind)
 }
 
 pub(super) fn holds(object: &Value, kind: &str) -> bool {
-    condition(object, kind)["status"] == "True"
-}
-
-pub(super) fn is_terminating(object: &Value) -> bool {
-    !object["metadata"]["deletionTimestamp"].is_null()
+    condition(object, kind).is_some_and(|it| it.status() == "True")
 }
 
 #[cfg(test)]

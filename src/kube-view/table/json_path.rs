@@ -4,8 +4,7 @@
 use std::cmp::Ordering;
 
 use serde_json::Value;
-
-use crate::json::{entries, items};
+use swarmr_kube_model::json::{entries, items};
 
 /// The most values that one step may select, because repeated descents multiply them.
 const MATCHES_MAX: usize = 10_000;

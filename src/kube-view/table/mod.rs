@@ -8,41 +8,61 @@ mod pod;
 mod workload;
 
 use serde_json::{Value, json};
-use swarmr_kube_model::{Kind, Resource, convert};
+use swarmr_kube_model::k8s;
+use swarmr_kube_model::{Kind, Resource, convert, time};
 use swarmr_spec::Timestamp;
 
 use self::column::Column;
 use self::json_path::JsonPath;
+
+const API_VERSION: &str = "meta.k8s.io/v1";
 
 /// Returns a `Table` of objects in their stored version, without its metadata. `include` is the
 /// part of each object that its row carries: `None`, `Metadata` or `Object`.
 pub fn table(resource: &Resource, objects: Vec<Value>, include: &str, now: Timestamp) -> Value {
     let columns = columns(resource, now);
     let rows = objects.into_iter().map(|mut object| {
-        let mut row = json!({"object": null});
-        row["cells"] = columns.iter().map(|it| it.cell(&object)).collect();
-        if let Some(condition) = pod::row_condition(&object).filter(|_| resource.kind == Kind::Pod)
-        {
-            row["conditions"] = json!([condition]);
-        }
-        match include {
-            "None" => {}
+        let cells = Value::from_iter(columns.iter().map(|it| it.cell(&object)));
+        let condition =
+            pod::row_condition(k8s::Pod::new(&object)).filter(|_| resource.kind == Kind::Pod);
+        let carried = match include {
+            "None" => Value::Null,
             "Object" => {
                 convert::from_storage(resource, &mut object);
-                row["object"] = object;
+                object
             }
             _ => {
-                row["object"] =
-                    json!({"apiVersion": "meta.k8s.io/v1", "kind": "PartialObjectMetadata"});
-                row["object"]["metadata"] = object["metadata"].take();
+                let metadata = k8s::Object::edit(&mut object).metadata().take();
+                let kind = "PartialObjectMetadata";
+                object_of([
+                    ("apiVersion", API_VERSION.into()),
+                    ("kind", kind.into()),
+                    ("metadata", metadata),
+                ])
             }
-        }
-        row
+        };
+        let conditions = condition.map(|it| ("conditions", json!([it])));
+        object_of(
+            [("cells", cells), ("object", carried)]
+                .into_iter()
+                .chain(conditions),
+        )
     });
-    let mut table = json!({"apiVersion": "meta.k8s.io/v1", "kind": "Table", "metadata": {}});
-    table["rows"] = rows.collect();
-    table["columnDefinitions"] = columns.iter().map(Column::definition).collect();
-    table
+    object_of([
+        ("apiVersion", API_VERSION.into()),
+        ("kind", "Table".into()),
+        ("metadata", json!({})),
+        ("rows", rows.collect()),
+        (
+            "columnDefinitions",
+            columns.iter().map(Column::definition).collect(),
+        ),
+    ])
+}
+
+/// Moves values into an object. `json!` would copy them.
+fn object_of(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
+    Value::from_iter(fields)
 }
 
 fn columns(resource: &Resource, now: Timestamp) -> Vec<Column> {
@@ -81,7 +101,13 @@ fn columns(resource: &Resource, now: Timestamp) -> Vec<Column> {
         Kind::Custom => custom(resource, now),
         _ => vec![
             Column::name(),
-            Column::field("Created At", "metadata.creationTimestamp").of_type("date"),
+            Column::new("Created At", |it| {
+                k8s::metadata(it)
+                    .creation_timestamp()
+                    .map(time::format)
+                    .unwrap_or_default()
+            })
+            .of_type("date"),
         ],
     }
 }
@@ -119,7 +145,10 @@ fn custom_cell(kind: &str, value: &Value, now: Timestamp) -> Value {
             let truncated = || number.as_f64().map(|it| it as i64);
             number.as_i64().or_else(truncated).into()
         }
-        ("date", Value::String(_)) => column::since(value, now).into(),
+        ("date", Value::String(text)) if text.is_empty() => column::since(None, now).into(),
+        ("date", Value::String(text)) => {
+            time::parse(text).map_or("<invalid>".into(), |at| column::duration(now - at).into())
+        }
         _ => Value::Null,
     }
 }

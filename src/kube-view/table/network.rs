@@ -3,45 +3,52 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use swarmr_kube_model::k8s;
 use swarmr_spec::Timestamp;
 
 use super::column::{Column, NONE, first_three, join, labels, or, scalar};
-use crate::json::{items, selector_text, text};
+use crate::json::selector_text;
 
 pub(super) fn service(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
-        Column::field("Type", "spec.type"),
-        Column::field_or("Cluster-IP", "spec.clusterIP", NONE),
+        Column::text("Type", |it| k8s::Service::new(it).spec().type_()),
+        Column::text("Cluster-IP", |it| k8s::Service::new(it).spec().cluster_ip()).or(NONE),
         Column::new("External-IP", |it| {
-            let spec = &it["spec"];
-            let external = items(&spec["externalIPs"]).iter().map(text);
-            match text(&spec["type"]) {
-                "ExternalName" => text(&spec["externalName"]).to_owned(),
+            let spec = k8s::Service::new(it).spec();
+            let external = spec.external_ips();
+            match spec.type_() {
+                "ExternalName" => spec.external_name().to_owned(),
                 "LoadBalancer" => or(join(balancers(it).chain(external), ","), "<pending>"),
                 _ => or(join(external, ","), NONE),
             }
         }),
         Column::new("Port(s)", |it| {
-            let ports = items(&it["spec"]["ports"]).iter().map(|it| {
-                let port = &it["port"];
-                let protocol = text(&it["protocol"]);
-                match it["nodePort"].as_u64() {
-                    Some(node_port) => format!("{port}:{node_port}/{protocol}"),
-                    None => format!("{port}/{protocol}"),
+            let ports = k8s::Service::new(it).spec().ports().map(|it| {
+                let port = scalar(it.port());
+                match it.node_port() {
+                    Some(node_port) => format!("{port}:{node_port}/{}", it.protocol()),
+                    None => format!("{port}/{}", it.protocol()),
                 }
             });
             or(join(ports, ","), NONE)
         }),
         Column::age(now),
-        Column::new("Selector", |it| labels(&it["spec"]["selector"])).wide(),
+        Column::new("Selector", |it| {
+            labels(k8s::Service::new(it).spec().selector())
+        })
+        .wide(),
     ]
 }
 
 /// Returns the addresses of an object's load balancer, sorted.
 fn balancers(object: &Value) -> impl Iterator<Item = &str> {
-    let points = items(&object["status"]["loadBalancer"]["ingress"]).iter();
-    let addresses = points.filter_map(|it| it["ip"].as_str().or(it["hostname"].as_str()));
+    let points = k8s::Object::new(object).status().load_balancer().ingress();
+    let addresses = points.filter_map(|it| {
+        [it.ip(), it.hostname()]
+            .into_iter()
+            .find(|it| !it.is_empty())
+    });
     BTreeSet::from_iter(addresses).into_iter()
 }
 
@@ -49,20 +56,20 @@ pub(super) fn endpoints(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
         Column::new("Endpoints", |it| {
-            let subsets = items(&it["subsets"]);
+            let subsets = k8s::Endpoints::new(it).subsets();
             let mut endpoints = Vec::new();
-            for subset in subsets {
-                let ips = items(&subset["addresses"]).iter().map(|it| text(&it["ip"]));
-                let ports = items(&subset["ports"]);
+            for subset in subsets.clone() {
+                let ips = subset.addresses().map(|it| it.ip());
+                let ports = subset.ports();
                 if ports.is_empty() {
                     endpoints.extend(ips.clone().map(str::to_owned));
                 }
                 for port in ports {
                     endpoints.extend(ips.clone().map(|ip| {
                         if ip.contains(':') {
-                            format!("[{ip}]:{}", port["port"])
+                            format!("[{ip}]:{}", scalar(port.port()))
                         } else {
-                            format!("{ip}:{}", port["port"])
+                            format!("{ip}:{}", scalar(port.port()))
                         }
                     }));
                 }
@@ -80,16 +87,18 @@ pub(super) fn endpoints(now: Timestamp) -> Vec<Column> {
 pub(super) fn endpoint_slice(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
-        Column::field("AddressType", "addressType"),
+        Column::text("AddressType", |it| {
+            k8s::EndpointSlice::new(it).address_type()
+        }),
         Column::new("Ports", |it| {
-            let ports = items(&it["ports"]).iter();
-            let ports = ports.map(|it| or(scalar(&it["port"]), &or(text(&it["name"]), "*")));
+            let ports = k8s::EndpointSlice::new(it).ports();
+            let ports = ports.map(|it| or(scalar(it.port()), &or(scalar(it.name()), "*")));
             or(first_three(ports), "<unset>")
         }),
         Column::new("Endpoints", |it| {
-            let endpoints = items(&it["endpoints"]).iter();
-            let addresses = endpoints.flat_map(|it| items(&it["addresses"]));
-            or(first_three(addresses.map(text)), "<unset>")
+            let endpoints = k8s::EndpointSlice::new(it).endpoints();
+            let addresses = endpoints.flat_map(|it| it.addresses());
+            or(first_three(addresses), "<unset>")
         }),
         Column::age(now),
     ]
@@ -98,15 +107,27 @@ pub(super) fn endpoint_slice(now: Timestamp) -> Vec<Column> {
 pub(super) fn ingress(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
-        Column::field_or("Class", "spec.ingressClassName", NONE),
+        Column::text("Class", |it| {
+            k8s::Ingress::new(it)
+                .spec()
+                .ingress_class_name()
+                .unwrap_or_default()
+        })
+        .or(NONE),
         Column::new("Hosts", |it| {
-            let rules = items(&it["spec"]["rules"]).iter();
-            or(first_three(rules.filter_map(|it| it["host"].as_str())), "*")
+            let rules = k8s::Ingress::new(it).spec().rules();
+            or(
+                first_three(rules.map(|it| it.host()).filter(|it| !it.is_empty())),
+                "*",
+            )
         }),
         Column::new("Address", |it| join(balancers(it), ",")),
-        Column::new("Ports", |it| match items(&it["spec"]["tls"]) {
-            [] => "80",
-            _ => "80, 443",
+        Column::new("Ports", |it| {
+            if k8s::Ingress::new(it).spec().tls().is_empty() {
+                "80"
+            } else {
+                "80, 443"
+            }
         }),
         Column::age(now),
     ]
@@ -115,13 +136,15 @@ pub(super) fn ingress(now: Timestamp) -> Vec<Column> {
 pub(super) fn ingress_class(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
-        Column::field("Controller", "spec.controller"),
+        Column::text("Controller", |it| {
+            k8s::IngressClass::new(it).spec().controller()
+        }),
         Column::new("Parameters", |it| {
-            let parameters = &it["spec"]["parameters"];
-            let kind = text(&parameters["kind"]);
-            let name = text(&parameters["name"]);
-            match parameters["apiGroup"].as_str() {
-                _ if parameters.is_null() => NONE.to_owned(),
+            let parameters = k8s::IngressClass::new(it).spec().parameters();
+            let kind = parameters.kind();
+            let name = parameters.name();
+            match parameters.api_group() {
+                _ if !parameters.is_set() => NONE.to_owned(),
                 Some(group) => format!("{kind}.{group}/{name}"),
                 None => format!("{kind}/{name}"),
             }
@@ -134,7 +157,10 @@ pub(super) fn policy(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
         Column::new("Pod-Selector", |it| {
-            or(selector_text(&it["spec"]["podSelector"]), NONE)
+            or(
+                selector_text(k8s::NetworkPolicy::new(it).spec().pod_selector()),
+                NONE,
+            )
         }),
         Column::age(now),
     ]

@@ -1,39 +1,43 @@
 //! The columns of workloads, autoscalers and disruption budgets.
 
 use serde_json::Value;
-use swarmr_kube_model::time;
+use swarmr_kube_model::k8s::{self, checked};
 use swarmr_spec::Timestamp;
 
-use super::column::{
-    Column, NONE, duration, holds, is_terminating, join, labels, or, scalar, since,
-};
-use crate::json::{items, lookup, number, selector_text, text};
-
-const TEMPLATE: &str = "spec.template.spec.containers";
+use super::column::{Column, NONE, duration, holds, join, labels, or, scalar, since};
+use crate::json::{number, selector_text};
 
 pub(super) fn deployment(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
         ready(),
-        Column::count("Up-to-date", "status.updatedReplicas").of_type("string"),
-        Column::count("Available", "status.availableReplicas").of_type("string"),
+        Column::count("Up-to-date", |it| {
+            k8s::Deployment::new(it).status().updated_replicas()
+        })
+        .of_type("string"),
+        Column::count("Available", |it| {
+            k8s::Deployment::new(it).status().available_replicas()
+        })
+        .of_type("string"),
         Column::age(now),
-        containers("Containers", TEMPLATE, "name"),
-        containers("Images", TEMPLATE, "image"),
-        selects("spec.selector"),
+        containers(workload_spec),
+        images(workload_spec),
+        selects(workload_spec),
     ]
 }
 
 pub(super) fn replica_set(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
-        Column::count("Desired", "spec.replicas"),
-        Column::count("Current", "status.replicas"),
-        Column::count("Ready", "status.readyReplicas"),
+        Column::count("Desired", |it| k8s::ReplicaSet::new(it).spec().replicas()),
+        Column::count("Current", |it| k8s::ReplicaSet::new(it).status().replicas()),
+        Column::count("Ready", |it| {
+            k8s::ReplicaSet::new(it).status().ready_replicas()
+        }),
         Column::age(now),
-        containers("Containers", TEMPLATE, "name"),
-        containers("Images", TEMPLATE, "image"),
-        selects("spec.selector"),
+        containers(workload_spec),
+        images(workload_spec),
+        selects(workload_spec),
     ]
 }
 
@@ -42,26 +46,36 @@ pub(super) fn stateful_set(now: Timestamp) -> Vec<Column> {
         Column::name(),
         ready(),
         Column::age(now),
-        containers("Containers", TEMPLATE, "name"),
-        containers("Images", TEMPLATE, "image"),
+        containers(workload_spec),
+        images(workload_spec),
     ]
 }
 
 pub(super) fn daemon_set(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
-        Column::count("Desired", "status.desiredNumberScheduled"),
-        Column::count("Current", "status.currentNumberScheduled"),
-        Column::count("Ready", "status.numberReady"),
-        Column::count("Up-to-date", "status.updatedNumberScheduled"),
-        Column::count("Available", "status.numberAvailable"),
+        Column::count("Desired", |it| {
+            k8s::DaemonSet::new(it).status().desired_number_scheduled()
+        }),
+        Column::count("Current", |it| {
+            k8s::DaemonSet::new(it).status().current_number_scheduled()
+        }),
+        Column::count("Ready", |it| {
+            k8s::DaemonSet::new(it).status().number_ready()
+        }),
+        Column::count("Up-to-date", |it| {
+            k8s::DaemonSet::new(it).status().updated_number_scheduled()
+        }),
+        Column::count("Available", |it| {
+            k8s::DaemonSet::new(it).status().number_available()
+        }),
         Column::new("Node Selector", |it| {
-            labels(lookup(it, "spec.template.spec.nodeSelector"))
+            labels(workload_spec(it).template().spec().node_selector())
         }),
         Column::age(now),
-        containers("Containers", TEMPLATE, "name"),
-        containers("Images", TEMPLATE, "image"),
-        selects("spec.selector"),
+        containers(workload_spec),
+        images(workload_spec),
+        selects(workload_spec),
     ]
 }
 
@@ -69,11 +83,15 @@ pub(super) fn controller_revision(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
         Column::new("Controller", |it| {
-            let owner = &it["metadata"]["ownerReferences"][0];
-            let kind = text(&owner["kind"]).to_lowercase();
-            format!("{kind}.apps/{}", text(&owner["name"]))
+            let owner = k8s::metadata(it)
+                .owner_references()
+                .next()
+                .unwrap_or_default();
+            let kind = owner.kind().to_lowercase();
+            format!("{kind}.apps/{}", owner.name())
         }),
-        Column::count("Revision", "revision").of_type("string"),
+        Column::count("Revision", |it| k8s::ControllerRevision::new(it).revision())
+            .of_type("string"),
         Column::age(now),
     ]
 }
@@ -84,55 +102,62 @@ pub(super) fn job(now: Timestamp) -> Vec<Column> {
         Column::new("Status", |job| {
             let first = |kinds: &[&'static str]| kinds.iter().copied().find(|it| holds(job, it));
             first(&["Complete", "Failed"])
-                .or_else(|| is_terminating(job).then_some("Terminating"))
+                .or_else(|| k8s::metadata(job).is_deleting().then_some("Terminating"))
                 .or_else(|| first(&["Suspended", "FailureTarget", "SuccessCriteriaMet"]))
                 .unwrap_or("Running")
         }),
         Column::new("Completions", |job| {
-            let spec = &job["spec"];
-            let succeeded = number(&job["status"]["succeeded"]);
-            match (spec["completions"].as_u64(), number(&spec["parallelism"])) {
+            let spec = k8s::Job::new(job).spec();
+            let succeeded = number(k8s::Job::new(job).status().succeeded());
+            match (
+                checked::<u64>(spec.completions()),
+                number(spec.parallelism()),
+            ) {
                 (Some(completions), _) => format!("{succeeded}/{completions}"),
                 (None, parallelism @ 2..) => format!("{succeeded}/1 of {parallelism}"),
                 (None, _) => format!("{succeeded}/1"),
             }
         }),
         Column::new("Duration", move |job| {
-            let time = |key: &str| time::parse(text(&job["status"][key]));
-            let end = time("completionTime").unwrap_or(now);
-            time("startTime").map_or_else(String::new, |start| duration(end - start))
+            let status = k8s::Job::new(job).status();
+            let end = status.completion_time().unwrap_or(now);
+            scalar(status.start_time().map(|start| duration(end - start)))
         }),
         Column::age(now),
-        containers("Containers", TEMPLATE, "name"),
-        containers("Images", TEMPLATE, "image"),
-        selects("spec.selector"),
+        containers(workload_spec),
+        images(workload_spec),
+        selects(workload_spec),
     ]
 }
 
 pub(super) fn cron_job(now: Timestamp) -> Vec<Column> {
-    let template = "spec.jobTemplate.spec.template.spec.containers";
     vec![
         Column::name(),
-        Column::field("Schedule", "spec.schedule"),
-        Column::field_or("Timezone", "spec.timeZone", NONE),
-        Column::new("Suspend", |it| match it["spec"]["suspend"].as_bool() {
-            Some(true) => "True",
-            Some(false) => "False",
-            None => "<unset>",
+        Column::text("Schedule", |it| k8s::CronJob::new(it).spec().schedule()),
+        Column::text("Timezone", |it| {
+            k8s::CronJob::new(it).spec().time_zone().unwrap_or_default()
+        })
+        .or(NONE),
+        Column::new("Suspend", |it| {
+            match k8s::CronJob::new(it).spec().suspend() {
+                Some(true) => "True",
+                Some(false) => "False",
+                None => "<unset>",
+            }
         })
         .of_type("boolean"),
-        Column::new("Active", |it| items(&it["status"]["active"]).len()).of_type("integer"),
-        Column::new(
-            "Last Schedule",
-            move |it| match &it["status"]["lastScheduleTime"] {
-                Value::Null => NONE.to_owned(),
+        Column::new("Active", |it| k8s::CronJob::new(it).status().active().len())
+            .of_type("integer"),
+        Column::new("Last Schedule", move |it| {
+            match k8s::CronJob::new(it).status().last_schedule_time() {
+                None => NONE.to_owned(),
                 last => since(last, now),
-            },
-        ),
+            }
+        }),
         Column::age(now),
-        containers("Containers", template, "name"),
-        containers("Images", template, "image"),
-        selects("spec.jobTemplate.spec.selector"),
+        containers(job_spec),
+        images(job_spec),
+        selects(job_spec),
     ]
 }
 
@@ -140,50 +165,69 @@ pub(super) fn autoscaler(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
         Column::new("Reference", |it| {
-            let target = &it["spec"]["scaleTargetRef"];
-            format!("{}/{}", text(&target["kind"]), text(&target["name"]))
+            let target = k8s::HorizontalPodAutoscaler::new(it)
+                .spec()
+                .scale_target_ref();
+            format!("{}/{}", target.kind(), target.name())
         }),
         Column::new("Targets", |it| {
-            let metrics = items(&it["spec"]["metrics"]);
-            let current = &it["status"]["currentMetrics"];
-            let shown = metrics.iter().enumerate().take(2);
-            let shown = join(shown.map(|(at, it)| target(it, &current[at])), ", ");
+            let autoscaler = k8s::HorizontalPodAutoscaler::new(it);
+            let metrics = autoscaler.spec().metrics();
+            let mut current = autoscaler.status().current_metrics();
+            let shown = metrics.clone().take(2);
+            let shown = join(
+                shown.map(|it| target(it, current.next().unwrap_or_default())),
+                ", ",
+            );
             match metrics.len() {
                 0..=2 => or(shown, NONE),
                 count => format!("{shown} + {} more...", count - 2),
             }
         }),
-        Column::field_or("MinPods", "spec.minReplicas", "<unset>"),
-        Column::count("MaxPods", "spec.maxReplicas").of_type("string"),
-        Column::count("Replicas", "status.currentReplicas").of_type("string"),
+        Column::new("MinPods", |it| {
+            scalar(k8s::HorizontalPodAutoscaler::new(it).spec().min_replicas())
+        })
+        .or("<unset>"),
+        Column::count("MaxPods", |it| {
+            k8s::HorizontalPodAutoscaler::new(it).spec().max_replicas()
+        })
+        .of_type("string"),
+        Column::count("Replicas", |it| {
+            k8s::HorizontalPodAutoscaler::new(it)
+                .status()
+                .current_replicas()
+        })
+        .of_type("string"),
         Column::age(now),
     ]
 }
 
 /// Formats the current and the target value of one metric.
-fn target(metric: &Value, status: &Value) -> String {
-    let source = match text(&metric["type"]) {
-        "Resource" => "resource",
-        "ContainerResource" => "containerResource",
-        "Pods" => "pods",
-        "Object" => "object",
-        _ => "external",
+fn target(metric: k8s::MetricSpec<'_>, status: k8s::MetricStatus<'_>) -> String {
+    let (target, current) = match metric.type_() {
+        "Resource" => (metric.resource().target(), status.resource().current()),
+        "ContainerResource" => (
+            metric.container_resource().target(),
+            status.container_resource().current(),
+        ),
+        "Pods" => (metric.pods().target(), status.pods().current()),
+        "Object" => (metric.object().target(), status.object().current()),
+        _ => (metric.external().target(), status.external().current()),
     };
-    let target = &metric[source]["target"];
-    let current = &status[source]["current"];
-    let (key, unit) = match text(&target["type"]) {
-        "Utilization" => ("averageUtilization", "%"),
-        "AverageValue" => ("averageValue", ""),
-        _ => ("value", ""),
+    let percent = |utilization: Option<i64>| scalar(utilization.map(|it| format!("{it}%")));
+    let [current, wanted] = match target.type_() {
+        "Utilization" => [current.average_utilization(), target.average_utilization()].map(percent),
+        "AverageValue" => {
+            [current.average_value(), target.average_value()].map(|it| it.as_str().to_owned())
+        }
+        _ => [current.value(), target.value()].map(|it| it.as_str().to_owned()),
     };
-    let current = match &current[key] {
-        Value::Null => "<unknown>".to_owned(),
-        value => scalar(value) + unit,
-    };
-    let values = format!("{current}/{}{unit}", scalar(&target[key]));
-    match source {
-        "resource" | "containerResource" => format!("{}: {values}", text(&metric[source]["name"])),
-        "object" | "external" if key == "averageValue" => values + " (avg)",
+    let values = format!("{}/{wanted}", or(current, "<unknown>"));
+    match metric.type_() {
+        "Resource" => format!("{}: {values}", metric.resource().name()),
+        "ContainerResource" => format!("{}: {values}", metric.container_resource().name()),
+        "Pods" => values,
+        _ if target.type_() == "AverageValue" => values + " (avg)",
         _ => values,
     }
 }
@@ -191,9 +235,19 @@ fn target(metric: &Value, status: &Value) -> String {
 pub(super) fn budget(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
-        Column::field_or("Min Available", "spec.minAvailable", "N/A"),
-        Column::field_or("Max Unavailable", "spec.maxUnavailable", "N/A"),
-        Column::count("Allowed Disruptions", "status.disruptionsAllowed"),
+        Column::new("Min Available", |it| {
+            scalar(k8s::PodDisruptionBudget::new(it).spec().min_available())
+        })
+        .or("N/A"),
+        Column::new("Max Unavailable", |it| {
+            scalar(k8s::PodDisruptionBudget::new(it).spec().max_unavailable())
+        })
+        .or("N/A"),
+        Column::count("Allowed Disruptions", |it| {
+            k8s::PodDisruptionBudget::new(it)
+                .status()
+                .disruptions_allowed()
+        }),
         Column::age(now),
     ]
 }
@@ -201,29 +255,55 @@ pub(super) fn budget(now: Timestamp) -> Vec<Column> {
 pub(super) fn scale(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
-        Column::count("Desired", "spec.replicas"),
-        Column::count("Available", "status.replicas"),
+        Column::count("Desired", |it| k8s::Scale::new(it).spec().replicas()),
+        Column::count("Available", |it| k8s::Scale::new(it).status().replicas()),
         Column::age(now),
     ]
 }
 
 fn ready() -> Column {
     Column::new("Ready", |it| {
-        let ready = number(&it["status"]["readyReplicas"]);
-        format!("{ready}/{}", number(&it["spec"]["replicas"]))
+        let ready = number(k8s::Workload::new(it).status().ready_replicas());
+        format!(
+            "{ready}/{}",
+            number(k8s::Workload::new(it).spec().replicas())
+        )
     })
 }
 
-fn containers(name: &str, path: &'static str, key: &'static str) -> Column {
-    Column::new(name, move |it| {
-        join(items(lookup(it, path)).iter().map(|it| text(&it[key])), ",")
+/// Finds the spec that has an object's pod template and selector.
+type FindSpec = fn(&Value) -> k8s::WorkloadSpec<'_>;
+
+fn workload_spec(workload: &Value) -> k8s::WorkloadSpec<'_> {
+    k8s::Workload::new(workload).spec()
+}
+
+fn job_spec(cron_job: &Value) -> k8s::WorkloadSpec<'_> {
+    workload_spec(k8s::CronJob::new(cron_job).spec().job_template().json())
+}
+
+fn containers(spec: FindSpec) -> Column {
+    Column::new("Containers", move |it| {
+        join(
+            spec(it).template().spec().containers().map(|it| it.name()),
+            ",",
+        )
     })
     .wide()
 }
 
-fn selects(path: &'static str) -> Column {
-    Column::new("Selector", move |it| {
-        or(selector_text(lookup(it, path)), NONE)
+fn images(spec: FindSpec) -> Column {
+    Column::new("Images", move |it| {
+        join(
+            spec(it).template().spec().containers().map(|it| it.image()),
+            ",",
+        )
     })
     .wide()
+}
+
+fn selects(spec: FindSpec) -> Column {
+    Column::new("Selector", move |it| selector_text(spec(it).selector()))
+        .or(NONE)
+        .wide()
 }

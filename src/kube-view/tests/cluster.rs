@@ -148,7 +148,11 @@ impl Cluster {
         let new = json!({"uid": kubernetes::uid(self.ids.next_bits()), "creationTimestamp": json::stamp(self.now)});
         for field in ["uid", "creationTimestamp", "generation"] {
             let value = current.map_or(&new, |it| &it["metadata"])[field].clone();
-            json::set(&mut object["metadata"], field, value);
+            if value.is_null() {
+                json::remove(&mut object["metadata"], field);
+            } else {
+                object["metadata"][field] = value;
+            }
         }
         complete(resource, &mut object, current);
         prepare(resource, &mut object, current);

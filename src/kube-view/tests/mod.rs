@@ -73,7 +73,7 @@ fn service(name: &str, app: &str, kind: &str) -> Value {
 }
 
 fn condition<'a>(object: &'a Value, kind: &str) -> &'a Value {
-    let mut conditions = crate::json::items(&object["status"]["conditions"]).iter();
+    let mut conditions = swarmr_kube_model::json::items(&object["status"]["conditions"]).iter();
     conditions
         .find(|it| it["type"] == kind)
         .unwrap_or(&Value::Null)

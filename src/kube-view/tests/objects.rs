@@ -1,12 +1,13 @@
 //! Tests of Services, storage, nodes and namespaces, and of writing views back.
 
 use serde_json::{Value, json};
+use swarmr_kube_model::json::items;
 use swarmr_kube_model::{Kind, complete};
 use swarmr_state::objects::task::TaskState;
 
 use super::cluster::Cluster;
 use super::{NAMESPACE, claim_spec, condition, name, object, service, workload};
-use crate::json::{self, items, text};
+use crate::json::{self, text};
 
 #[test]
 fn endpoints_follow_readiness_and_resolve_named_ports() {

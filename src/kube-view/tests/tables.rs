@@ -1,9 +1,10 @@
 //! Tables, compared with those that Kubernetes 1.34's API server returned for the same objects.
 
 use serde_json::{Value, json};
+use swarmr_kube_model::json::items;
 use swarmr_kube_model::{Kind, Registry, time};
 
-use crate::json::{items, text};
+use crate::json::text;
 use crate::table;
 
 /// The first line has the time of the recording and a custom resource's definition. Each of the

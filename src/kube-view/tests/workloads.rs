@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::json::items;
 use swarmr_state::objects::task::TaskState;
 
 use super::cluster::Cluster;
 use super::{condition, name, object, workload};
-use crate::json::{self, number};
+use crate::json;
 
 fn counts<const N: usize>(object: &Value, fields: [&str; N]) -> [u64; N] {
     fields.map(|it| number(&object["status"][it]))
@@ -177,7 +178,7 @@ fn a_stateful_set_reuses_names_and_moves_to_its_new_revision() {
         [&old["spec"]["hostname"], &old["spec"]["subdomain"]],
         ["db-1", "db"]
     );
-    let mut volumes = json::items(&old["spec"]["volumes"]).iter();
+    let mut volumes = items(&old["spec"]["volumes"]).iter();
     assert!(volumes.any(|it| it["persistentVolumeClaim"]["claimName"] == "data-db-1"));
 
     cluster.put(workload(Kind::StatefulSet, "db", "app:2", 2));
@@ -287,7 +288,7 @@ fn a_job_completes_or_fails_and_keeps_its_pods() {
         let job = cluster.get(Kind::Job, "once");
         assert_eq!(condition(&job, outcome)["reason"], reason);
         assert_eq!(counts(&job, ["succeeded", "failed", "active"]), expected);
-        let selector = json::selector_text(&job["spec"]["selector"]);
+        let selector = selector_of(&job);
         assert_eq!(cluster.select(Kind::Pod, &selector, "").len(), 2);
     }
 }
@@ -308,11 +309,7 @@ fn a_cron_job_shows_its_runs_up_to_the_history_limit() {
     let jobs = cluster.list(Kind::Job);
     assert_eq!(Vec::from_iter(jobs.iter().map(name)), ["tick-2", "tick-3"]);
     assert_eq!(cluster.list(Kind::Pod).len(), 2);
-    let pods = cluster.select(
-        Kind::Pod,
-        &json::selector_text(&jobs[0]["spec"]["selector"]),
-        "",
-    );
+    let pods = cluster.select(Kind::Pod, &selector_of(&jobs[0]), "");
     assert_eq!(pods.len(), 1);
     assert_eq!(
         pods[0]["metadata"]["ownerReferences"][0]["uid"],
@@ -334,11 +331,7 @@ fn swarm_services_appear_as_workloads_that_select_their_pods() {
         cluster.settle();
         let view = cluster.get(kind, "old_web");
         assert_eq!(cluster.list(kind), std::slice::from_ref(&view));
-        let selected = cluster.select(
-            Kind::Pod,
-            &json::selector_text(&view["spec"]["selector"]),
-            "",
-        );
+        let selected = cluster.select(Kind::Pod, &selector_of(&view), "");
         assert_eq!(selected.len(), pods);
         let pod = cluster.get(Kind::Pod, name(&selected[0]));
         assert_eq!(
@@ -379,4 +372,14 @@ fn a_budget_blocks_the_eviction_that_would_break_it() {
     let why = "The disruption budget web needs 2 healthy pods and has 2 currently";
     assert_eq!(blocks(&cluster, 0).unwrap(), why);
     assert_eq!(blocks(&cluster, 1), None);
+}
+
+fn number(value: &Value) -> u64 {
+    value.as_u64().unwrap_or_default()
+}
+
+fn selector_of(workload: &Value) -> String {
+    json::selector_text(swarmr_kube_model::k8s::LabelSelector::new(
+        &workload["spec"]["selector"],
+    ))
 }

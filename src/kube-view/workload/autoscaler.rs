@@ -5,27 +5,29 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_state::{Document, Service, State};
 
 use crate::delta::{Delta, Key, document_keys};
-use crate::json::{self, compact, condition, number, stamp, text, truth};
+use crate::json::{self, compact, condition, number, stamp, truth};
 
 const SCALABLE: [Kind; 2] = [Kind::Deployment, Kind::StatefulSet];
 
 /// Returns the service that an autoscaler refers to.
 pub(crate) fn target<'a>(state: &'a State, autoscaler: &Value) -> Option<&'a Service> {
-    let target = &autoscaler["spec"]["scaleTargetRef"];
+    let autoscaler = k8s::HorizontalPodAutoscaler::new(autoscaler);
+    let target = autoscaler.spec().scale_target_ref();
     let kind = SCALABLE
         .into_iter()
-        .find(|it| target["kind"] == it.resource().kind_name)?;
-    let namespace = text(&autoscaler["metadata"]["namespace"]);
-    super::find(state, kind, (namespace, text(&target["name"])))
+        .find(|it| target.kind() == it.resource().kind_name)?;
+    let namespace = autoscaler.metadata().namespace();
+    super::find(state, kind, (namespace, target.name()))
 }
 
 pub(crate) fn view(state: &State, document: &Document) -> Value {
     let mut object = document.json();
     let service = target(state, &object);
-    let spec = &object["spec"];
+    let spec = k8s::HorizontalPodAutoscaler::new(&object).spec();
     let since = document.meta.created_at;
     let replicas = service.and_then(|it| it.spec.replicas()).unwrap_or(0);
     let conditions = match service {
@@ -43,7 +45,7 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
                     "the target is scaled to zero, or none of the metrics can be evaluated for it",
                 )
             };
-            let is_limited = replicas >= number(&spec["maxReplicas"]);
+            let is_limited = replicas >= number(spec.max_replicas());
             let limited = if is_limited {
                 ("TooManyReplicas", "the replica count is at its maximum")
             } else {
@@ -66,13 +68,15 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
     };
     let last_step = service.and_then(|it| it.scaling.steps.last());
     let status = json!({
-        "observedGeneration": object["metadata"]["generation"],
+        "observedGeneration": k8s::metadata(&object).generation(),
         "currentReplicas": replicas,
         "desiredReplicas": replicas,
         "lastScaleTime": last_step.map(|it| stamp(it.at)),
         "conditions": conditions,
     });
-    object["status"] = compact(status, &["desiredReplicas"]);
+    k8s::HorizontalPodAutoscaler::edit(&mut object)
+        .status()
+        .set(compact(status, &["desiredReplicas"]));
     // The index at which a target was removed is not recorded.
     let changed = service.map_or(state.touched().assignments(), |it| it.meta.version);
     json::set_version(&mut object, document.meta.version.max(changed));

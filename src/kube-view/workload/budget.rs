@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, selector};
 use swarmr_spec::extension::Amount;
 use swarmr_spec::selector::LabelSelector;
@@ -19,7 +20,10 @@ const RESOURCE: Kind = Kind::PodDisruptionBudget;
 
 /// Returns `None` for a budget that selects nothing.
 fn selector_of(budget: &Value) -> Option<LabelSelector> {
-    let written = Some(&budget["spec"]["selector"]).filter(|it| !it.is_null())?;
+    let written = k8s::PodDisruptionBudget::new(budget)
+        .spec()
+        .selector()
+        .if_set()?;
     selector::from_json(written).ok()
 }
 
@@ -52,11 +56,8 @@ impl Health {
                 health.expected = health.expected.saturating_add(scale(state, service));
             }
         }
-        let spec = &budget["spec"];
-        health.required = match (
-            amount(&spec["minAvailable"]),
-            amount(&spec["maxUnavailable"]),
-        ) {
+        let spec = k8s::PodDisruptionBudget::new(budget).spec();
+        health.required = match (amount(spec.min_available()), amount(spec.max_unavailable())) {
             (Some(Amount::Count(count)), _) => {
                 health.expected = pods;
                 count
@@ -97,17 +98,21 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
     };
     let since = document.meta.created_at;
     let mut allowed = condition("DisruptionAllowed", truth(is_allowed), since, (reason, ""));
-    let generation = &object["metadata"]["generation"];
-    allowed["message"] = "".into();
-    allowed["observedGeneration"] = generation.clone();
-    object["status"] = json!({
-        "observedGeneration": generation,
-        "expectedPods": health.expected,
-        "currentHealthy": health.healthy,
-        "desiredHealthy": health.required,
-        "disruptionsAllowed": health.allowed(),
-        "conditions": [allowed],
-    });
+    let generation = k8s::metadata(&object).generation();
+    k8s::Condition::edit(&mut allowed).message().set("");
+    k8s::Condition::edit(&mut allowed)
+        .observed_generation()
+        .set(generation);
+    k8s::PodDisruptionBudget::edit(&mut object)
+        .status()
+        .set(json!({
+            "observedGeneration": generation,
+            "expectedPods": health.expected,
+            "currentHealthy": health.healthy,
+            "desiredHealthy": health.required,
+            "disruptionsAllowed": health.allowed(),
+            "conditions": [allowed],
+        }));
     json::set_version(
         &mut object,
         document.meta.version.max(state.touched().assignments()),
@@ -164,7 +169,10 @@ pub fn blocking_budget(state: &State, task: &Task) -> Option<String> {
         let is_allowed = if is_ready(state, task) {
             health.allowed() > 0
         } else {
-            budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
+            k8s::PodDisruptionBudget::new(&budget)
+                .spec()
+                .unhealthy_pod_eviction_policy()
+                == Some("AlwaysAllow")
                 || health.healthy >= health.required
         };
         (!is_allowed).then(|| {

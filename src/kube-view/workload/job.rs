@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, complete};
 use swarmr_spec::Timestamp;
 use swarmr_spec::kubernetes::WorkloadKind;
@@ -10,7 +11,7 @@ use swarmr_state::objects::job::{Cause, End, Outcome, Run};
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::{Service, State, run_job_name, run_job_uid};
 
-use super::replicas::{created_at, is_active, is_ready};
+use super::replicas::{is_active, is_ready};
 use super::service_of;
 use crate::json::{self, compact, computed, condition, controlled_by, stamp};
 use crate::pod::template::pod_template;
@@ -29,14 +30,15 @@ pub(crate) fn shown_runs<'a>(state: &State, service: &'a Service) -> Vec<&'a Run
     }
     let document = state.document_by_uid(&workload.uid);
     let cron_job = document.map(|it| it.json()).unwrap_or_default();
-    let mut left = ["successfulJobsHistoryLimit", "failedJobsHistoryLimit"]
-        .map(|limit| json::number(&cron_job["spec"][limit]));
+    let spec = k8s::CronJob::new(&cron_job).spec();
+    let mut successes_left = json::number(spec.successful_jobs_history_limit());
+    let mut failures_left = json::number(spec.failed_jobs_history_limit());
     let newest_first = job.runs().rev().filter(|run| {
         let left = match run.end.as_ref().map(|it| it.outcome) {
             None => return true,
             Some(Outcome::Replaced) => return false,
-            Some(Outcome::Completed) => &mut left[0],
-            Some(Outcome::Failed) => &mut left[1],
+            Some(Outcome::Completed) => &mut successes_left,
+            Some(Outcome::Failed) => &mut failures_left,
         };
         std::mem::replace(left, left.saturating_sub(1)) > 0
     });
@@ -53,38 +55,52 @@ pub(super) fn of_cron_job(state: &State, key: (&str, &str)) -> Option<Value> {
     let run = runs.find(|run| run_job_name(workload, run.number) == key.1)?;
     let uid = run_job_uid(workload, run.number);
 
-    let mut job = computed(Kind::Job, key, &uid, run.started_at);
-    let mut template = document.json()["spec"]["jobTemplate"].take();
-    let spec = &mut template["spec"];
+    let mut object = computed(Kind::Job, key.0, key.1, &uid, run.started_at);
+    let mut template = k8s::CronJob::edit(&mut document.json())
+        .spec()
+        .job_template()
+        .take();
+    let mut template = k8s::JobTemplateSpec::edit(&mut template);
+    let mut job = k8s::Job::edit(&mut object);
+    let mut spec = job.spec();
+    spec.set(template.spec().take());
     if let Some(native) = service.spec_at(run.spec_version) {
-        spec["template"] = pod_template(native, key.0);
+        spec.template().set(pod_template(native, key.0));
     }
     for (label, value) in [("controller-uid", uid.as_str()), ("job-name", key.1)] {
-        let labels = &mut spec["template"]["metadata"]["labels"];
-        labels[label] = value.into();
-        labels[format!("batch.kubernetes.io/{label}")] = value.into();
+        for label in [label, &format!("batch.kubernetes.io/{label}")] {
+            spec.template().metadata().labels().insert(label, value);
+        }
     }
-    spec["selector"] = json!({"matchLabels": {"batch.kubernetes.io/controller-uid": uid}});
-    job["spec"] = spec.take();
-    let metadata = &mut job["metadata"];
-    metadata["generation"] = 1.into();
-    metadata["ownerReferences"] = controlled_by(Kind::CronJob, owner, &workload.uid);
-    for field in ["labels", "annotations"] {
-        json::set(metadata, field, template["metadata"][field].take());
-    }
+    spec.selector()
+        .set(json!({"matchLabels": {"batch.kubernetes.io/controller-uid": uid}}));
+    let mut metadata = job.metadata();
+    metadata.generation().set(1);
+    metadata
+        .owner_references()
+        .set(controlled_by(Kind::CronJob, owner, &workload.uid));
+    metadata
+        .labels()
+        .set_unless_empty(template.metadata().labels().take());
+    metadata
+        .annotations()
+        .set_unless_empty(template.metadata().annotations().take());
     if let Cause::Due(at) = run.cause {
-        metadata["annotations"]["batch.kubernetes.io/cronjob-scheduled-timestamp"] = stamp(at);
+        metadata
+            .annotations()
+            .insert("batch.kubernetes.io/cronjob-scheduled-timestamp", stamp(at));
     }
-    complete(Kind::Job.resource(), &mut job, None);
-    job["status"] = status(state, &job, Some((service, run)));
+    complete(Kind::Job.resource(), &mut object, None);
+    let status = status(state, k8s::Job::new(&object), Some((service, run)));
+    k8s::Job::edit(&mut object).status().set(status);
     json::set_version(
-        &mut job,
+        &mut object,
         document.meta.version.max(state.service_changed(service.id)),
     );
-    Some(job)
+    Some(object)
 }
 
-pub(super) fn status(state: &State, job: &Value, run: Option<(&Service, &Run)>) -> Value {
+pub(super) fn status(state: &State, job: k8s::Job<'_>, run: Option<(&Service, &Run)>) -> Value {
     let [mut active, mut ready, mut terminating, mut failed] = [0_u64; 4];
     let mut completed = BTreeSet::new();
     let tasks = run.into_iter().flat_map(|(service, run)| {
@@ -102,11 +118,14 @@ pub(super) fn status(state: &State, job: &Value, run: Option<(&Service, &Run)>) 
     }
     let end = run.and_then(|it| it.1.end.as_ref());
     let end = end.filter(|it| it.outcome != Outcome::Replaced);
-    let is_suspended = job["spec"]["suspend"] == true && end.is_none();
+    let is_suspended = job.spec().suspend() == Some(true) && end.is_none();
     let conditions = match end {
         Some(end) => final_conditions(end),
         None if is_suspended => {
-            let since = run.map_or_else(|| created_at(job), |it| it.0.meta.updated_at);
+            let since = run.map_or_else(
+                || job.metadata().creation_timestamp().unwrap_or_default(),
+                |it| it.0.meta.updated_at,
+            );
             vec![job_condition(
                 "Suspended",
                 since,
@@ -118,7 +137,7 @@ pub(super) fn status(state: &State, job: &Value, run: Option<(&Service, &Run)>) 
     let started_at = run
         .filter(|_| !is_suspended)
         .map(|(service, run)| run.started_at.max(service.started_at.unwrap_or_default()));
-    let is_indexed = job["spec"]["completionMode"] == "Indexed";
+    let is_indexed = job.spec().completion_mode() == Some("Indexed");
     let indexes = completed.iter().filter_map(|it| it.number());
     let status = json!({
         "conditions": conditions,
@@ -137,7 +156,9 @@ pub(super) fn status(state: &State, job: &Value, run: Option<(&Service, &Run)>) 
 
 fn job_condition(kind: &str, since: Timestamp, why: (&str, &str)) -> Value {
     let mut condition = condition(kind, "True", since, why);
-    condition["lastProbeTime"] = stamp(since);
+    k8s::JobCondition::edit(&mut condition)
+        .last_probe_time()
+        .set(stamp(since));
     condition
 }
 

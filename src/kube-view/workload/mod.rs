@@ -10,6 +10,7 @@ mod swarm;
 
 use serde_json::Value;
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_spec::kubernetes::{self, WorkloadKind};
 use swarmr_spec::namespace::{qualify, short_name};
 use swarmr_spec::{Mode, ServiceSpec};
@@ -82,20 +83,30 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
         },
     };
     if let Some(replicas) = service.and_then(|it| it.spec.replicas()) {
-        object["spec"]["replicas"] = replicas.into();
+        k8s::Workload::edit(&mut object)
+            .spec()
+            .replicas()
+            .set(replicas);
     }
     let workload = service.and_then(|it| it.spec.workload());
     if let Some(workload) = workload.filter(|_| kind == Kind::Deployment) {
-        object["metadata"]["annotations"][REVISION_ANNOTATION] =
-            workload.revision.to_string().into();
+        k8s::Workload::edit(&mut object)
+            .metadata()
+            .annotations()
+            .insert(REVISION_ANNOTATION, workload.revision.to_string());
     }
-    object["status"] = match kind {
-        Kind::Deployment => replicas::deployment(state, &object, service),
-        Kind::StatefulSet => replicas::stateful_set(state, &object, service),
-        Kind::DaemonSet => replicas::daemon_set(state, &object, service),
-        Kind::Job => job::status(state, &object, service.and_then(job::newest_run)),
+    let status = match kind {
+        Kind::Deployment => replicas::deployment(state, k8s::Deployment::new(&object), service),
+        Kind::StatefulSet => replicas::stateful_set(state, k8s::StatefulSet::new(&object), service),
+        Kind::DaemonSet => replicas::daemon_set(state, k8s::DaemonSet::new(&object), service),
+        Kind::Job => job::status(
+            state,
+            k8s::Job::new(&object),
+            service.and_then(job::newest_run),
+        ),
         _ => job::cron_job_status(service, key.0),
     };
+    k8s::Workload::edit(&mut object).status().set(status);
     let mut version = written.max(service.map_or(0, |it| state.service_changed(it.id)));
     if kind == Kind::DaemonSet {
         version = state

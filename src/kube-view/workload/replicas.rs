@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use swarmr_kube_model::time;
+use swarmr_kube_model::k8s;
 use swarmr_spec::extension::Amount;
 use swarmr_spec::taint::TaintEffect;
 use swarmr_spec::{Nanos, ServiceSpec, Timestamp};
@@ -15,7 +15,7 @@ use swarmr_state::objects::task::Waiting;
 use swarmr_state::{Node, Service, State, Task};
 
 use super::revision;
-use crate::json::{compact, condition, number, stamp, text, truth};
+use crate::json::{compact, condition, number, stamp, truth};
 use crate::pod::find::is_withheld;
 use crate::pod::template::pod_template;
 
@@ -93,26 +93,19 @@ fn updated_test(service: &Service) -> impl Fn(&Task) -> bool {
 }
 
 /// Parses an `IntOrString` that is a count or a percentage.
-pub(super) fn amount(value: &Value) -> Option<Amount> {
-    match value {
-        Value::String(text) => text.parse().ok(),
-        other => other.as_u64().map(Amount::Count),
-    }
+pub(super) fn amount(value: Option<k8s::IntOrString<'_>>) -> Option<Amount> {
+    value?.amount()
 }
 
 /// Returns how far a Deployment's update may go above and below its replicas.
-pub(super) fn bounds(spec: &Value, replicas: u64) -> (u64, u64) {
-    let rolling = &spec["strategy"]["rollingUpdate"];
-    let surge = amount(&rolling["maxSurge"]).map_or(0, |it| it.round_up(replicas));
-    let unavailable = amount(&rolling["maxUnavailable"]).map(|it| it.round_down(replicas));
+pub(super) fn bounds(spec: k8s::DeploymentSpec<'_>, replicas: u64) -> (u64, u64) {
+    let rolling = spec.strategy().rolling_update();
+    let surge = amount(rolling.max_surge()).map_or(0, |it| it.round_up(replicas));
+    let unavailable = amount(rolling.max_unavailable()).map(|it| it.round_down(replicas));
     match (surge, unavailable) {
         (0, Some(0)) => (0, 1),
         (surge, unavailable) => (surge, unavailable.unwrap_or(0)),
     }
-}
-
-pub(super) fn created_at(object: &Value) -> Timestamp {
-    time::parse(text(&object["metadata"]["creationTimestamp"])).unwrap_or_default()
 }
 
 /// Returns the condition that explains why a quota keeps pods from being created.
@@ -132,16 +125,20 @@ pub(super) fn replica_failure(state: &State, service: Option<&Service>) -> Optio
     })
 }
 
-pub(super) fn deployment(state: &State, object: &Value, service: Option<&Service>) -> Value {
-    let spec = &object["spec"];
-    let created_at = created_at(object);
-    let desired = number(&spec["replicas"]);
-    let is_paused = spec["paused"] == true;
+pub(super) fn deployment(
+    state: &State,
+    object: k8s::Deployment<'_>,
+    service: Option<&Service>,
+) -> Value {
+    let spec = object.spec();
+    let created_at = object.metadata().creation_timestamp().unwrap_or_default();
+    let desired = number(spec.replicas());
+    let is_paused = spec.paused();
     let mut counts = Counts::of(state, service, |_| true);
     let workload = service.and_then(|it| it.spec.workload());
     // A paused Deployment's service keeps its old template.
     if let Some(service) = service.filter(|_| is_paused && workload.is_some())
-        && pod_template(&service.spec, "") != spec["template"]
+        && pod_template(&service.spec, "") != *spec.template().json()
     {
         counts.updated = 0;
     }
@@ -208,11 +205,15 @@ pub(super) fn deployment(state: &State, object: &Value, service: Option<&Service
     let mut conditions = vec![available, condition("Progressing", status, since, why)];
     conditions.extend(replica_failure(state, service));
     for condition in &mut conditions {
-        condition["lastUpdateTime"] = condition["lastTransitionTime"].clone();
+        let mut condition = k8s::DeploymentCondition::edit(condition);
+        let changed_at = condition.last_transition_time().json().clone();
+        condition.last_update_time().set(changed_at);
     }
-    conditions[1]["lastUpdateTime"] = stamp(progressed_at);
+    k8s::DeploymentCondition::edit(&mut conditions[1])
+        .last_update_time()
+        .set(stamp(progressed_at));
     let status = json!({
-        "observedGeneration": object["metadata"]["generation"],
+        "observedGeneration": object.metadata().generation(),
         "replicas": counts.replicas,
         "updatedReplicas": counts.updated,
         "readyReplicas": counts.ready,
@@ -223,7 +224,11 @@ pub(super) fn deployment(state: &State, object: &Value, service: Option<&Service
     compact(status, &[])
 }
 
-pub(super) fn stateful_set(state: &State, object: &Value, service: Option<&Service>) -> Value {
+pub(super) fn stateful_set(
+    state: &State,
+    object: k8s::StatefulSet<'_>,
+    service: Option<&Service>,
+) -> Value {
     let counts = Counts::of(state, service, |_| true);
     let update = service.and_then(|it| it.spec.workload());
     // The current revision is the oldest one that still has a pod.
@@ -239,7 +244,7 @@ pub(super) fn stateful_set(state: &State, object: &Value, service: Option<&Servi
         own.map(|it| &it.template_hash) == current.map(|it| &it.template_hash)
     });
     let status = json!({
-        "observedGeneration": object["metadata"]["generation"],
+        "observedGeneration": object.metadata().generation(),
         "replicas": counts.replicas,
         "readyReplicas": counts.ready,
         "availableReplicas": counts.available,
@@ -252,7 +257,11 @@ pub(super) fn stateful_set(state: &State, object: &Value, service: Option<&Servi
     compact(status, &["replicas", "availableReplicas", "collisionCount"])
 }
 
-pub(super) fn daemon_set(state: &State, object: &Value, service: Option<&Service>) -> Value {
+pub(super) fn daemon_set(
+    state: &State,
+    object: k8s::DaemonSet<'_>,
+    service: Option<&Service>,
+) -> Value {
     // Counting nodes rather than tasks gives the right number before the planner has run, and
     // while an update has two tasks on a node.
     let [
@@ -278,7 +287,7 @@ pub(super) fn daemon_set(state: &State, object: &Value, service: Option<&Service
         desired.extend(open.map(|it| it.id).chain(scheduled.iter().copied()));
     }
     let status = json!({
-        "observedGeneration": object["metadata"]["generation"],
+        "observedGeneration": object.metadata().generation(),
         "desiredNumberScheduled": desired.len(),
         "currentNumberScheduled": scheduled.len(),
         "numberMisscheduled": 0,

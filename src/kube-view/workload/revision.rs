@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::k8s;
 use swarmr_spec::kubernetes::Workload;
 use swarmr_spec::{ServiceSpec, Timestamp};
 use swarmr_state::{Service, State, Task};
@@ -80,39 +81,40 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
             return None;
         }
 
-        let mut object = computed(kind, key, &uid(workload), revision.created_at);
+        let mut object = computed(kind, key.0, key.1, &uid(workload), revision.created_at);
         let mut template = pod_template(revision.spec, key.0);
         let mut annotations = workload.revision_annotations.clone();
         annotations.remove(LAST_APPLIED);
-        let metadata = &mut object["metadata"];
-        metadata["ownerReferences"] = controlled_by(owner_kind, owner_name, &workload.uid);
-        json::set(metadata, "annotations", json!(annotations));
-        metadata["labels"] = template["metadata"]["labels"].clone();
+        let mut shown = k8s::Workload::edit(&mut object);
+        let mut metadata = shown.metadata();
+        metadata
+            .owner_references()
+            .set(controlled_by(owner_kind, owner_name, &workload.uid));
+        metadata.annotations().set_unless_empty(json!(annotations));
+        metadata
+            .labels()
+            .set(k8s::metadata(&template).labels().json().clone());
         let hash_label = match owner_kind {
             Kind::Deployment => "pod-template-hash",
             Kind::StatefulSet => "controller.kubernetes.io/hash",
             _ => "controller-revision-hash",
         };
-        metadata["labels"][hash_label] = hash.into();
+        metadata.labels().insert(hash_label, hash);
         if kind == Kind::ReplicaSet {
-            template["metadata"]["labels"][hash_label] = hash.into();
-            object["spec"]["template"] = template;
             let deployment = document.json();
-            object["spec"]["selector"] = deployment["spec"]["selector"].clone();
-            object["spec"]["selector"]["matchLabels"][hash_label] = hash.into();
-            add_replicas(
-                &mut object,
-                state,
-                service,
-                &deployment["spec"],
-                workload,
-                is_own,
-            );
+            let deployment = k8s::Deployment::new(&deployment).spec();
+            let mut spec = shown.spec();
+            spec.template().set(template);
+            spec.template().metadata().labels().insert(hash_label, hash);
+            spec.selector().set(deployment.selector().json().clone());
+            spec.selector().match_labels().insert(hash_label, hash);
+            add_replicas(&mut object, state, service, deployment, workload, is_own);
         } else {
             // `kubectl rollout undo` sends this as a strategic merge patch.
             template["$patch"] = "replace".into();
-            object["data"]["spec"]["template"] = template;
-            object["revision"] = workload.revision.into();
+            let mut revision = k8s::ControllerRevision::edit(&mut object);
+            revision.data().set(json!({"spec": {"template": template}}));
+            revision.revision().set(workload.revision);
         }
         let version = document.meta.version.max(state.service_changed(service.id));
         json::set_version(&mut object, version);
@@ -124,7 +126,7 @@ fn add_replicas(
     set: &mut Value,
     state: &State,
     service: &Service,
-    deployment: &Value,
+    deployment: k8s::DeploymentSpec<'_>,
     workload: &Workload,
     is_own: impl Fn(&Task) -> bool,
 ) {
@@ -134,20 +136,25 @@ fn add_replicas(
     let is_current = current.is_some_and(|it| it.template_hash == workload.template_hash);
     let mut wanted = state.tasks_of(service.id).filter(|it| it.is_wanted());
     let is_alone = is_current && !service.stopped && wanted.all(|it| is_own(it));
-    set["spec"]["replicas"] = if is_alone { desired } else { counts.replicas }.into();
-    json::set(
-        &mut set["spec"],
-        "minReadySeconds",
-        deployment["minReadySeconds"].clone(),
-    );
+    let mut set = k8s::ReplicaSet::edit(set);
+    set.spec()
+        .replicas()
+        .set(if is_alone { desired } else { counts.replicas });
+    set.spec()
+        .min_ready_seconds()
+        .set_unless_empty(deployment.min_ready_seconds());
 
-    set["metadata"]["generation"] = 1.into();
-    let annotations = &mut set["metadata"]["annotations"];
-    annotations[REVISION_ANNOTATION] = workload.revision.to_string().into();
+    let mut metadata = set.metadata();
+    metadata.generation().set(1);
+    let mut annotations = metadata.annotations();
+    annotations.insert(REVISION_ANNOTATION, workload.revision.to_string());
     if is_current {
         let most = desired.saturating_add(bounds(deployment, desired).0);
-        annotations["deployment.kubernetes.io/desired-replicas"] = desired.to_string().into();
-        annotations["deployment.kubernetes.io/max-replicas"] = most.to_string().into();
+        annotations.insert(
+            "deployment.kubernetes.io/desired-replicas",
+            desired.to_string(),
+        );
+        annotations.insert("deployment.kubernetes.io/max-replicas", most.to_string());
     }
     let failure = replica_failure(state, Some(service).filter(|_| is_current));
     let status = json!({
@@ -158,7 +165,7 @@ fn add_replicas(
         "availableReplicas": counts.available,
         "conditions": Vec::from_iter(failure),
     });
-    set["status"] = compact(status, &["replicas"]);
+    set.status().set(compact(status, &["replicas"]));
 }
 
 /// Returns the keys of some of a service's templates, if they are objects of that kind.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::SERVICE_ANNOTATION;
 use swarmr_kube_model::{Kind, complete};
 use swarmr_spec::{Mode, UpdateOrder, kubernetes};
@@ -10,7 +11,7 @@ use swarmr_state::objects::task_labels::SHORT_NAME_LABEL;
 use swarmr_state::{Service, State};
 
 use super::job::newest_run;
-use crate::json::{self, computed};
+use crate::json::computed;
 use crate::pod::swarm::labels;
 use crate::pod::template::pod_template;
 
@@ -21,15 +22,20 @@ pub(super) fn object(state: &State, service: &Service, kind: Kind, key: (&str, &
     let native = &service.spec;
     let (namespace, name) = key;
     let uid = kubernetes::uid(service.id.bits());
-    let mut object = computed(kind, key, &uid, service.meta.created_at);
-    let metadata = &mut object["metadata"];
-    metadata["generation"] = service.revision().max(1).into();
-    metadata["labels"] = json!(labels(native, namespace));
-    metadata["annotations"] = json!({SERVICE_ANNOTATION: service.id});
+    let mut object = computed(kind, key.0, key.1, &uid, service.meta.created_at);
+    let mut workload = k8s::Workload::edit(&mut object);
+    let mut metadata = workload.metadata();
+    metadata.generation().set(service.revision().max(1));
+    metadata.labels().set(json!(labels(native, namespace)));
+    metadata
+        .annotations()
+        .set(json!({SERVICE_ANNOTATION: service.id}));
 
-    let spec = &mut object["spec"];
-    spec["selector"] = json!({"matchLabels": {SHORT_NAME_LABEL: name}});
-    spec["template"] = pod_template(native, namespace);
+    let mut spec = workload.spec();
+    spec.selector()
+        .match_labels()
+        .insert(SHORT_NAME_LABEL, name);
+    spec.template().set(pod_template(native, namespace));
     let policy = native.update_policy();
     let at_once = policy
         .parallelism
@@ -48,21 +54,28 @@ pub(super) fn object(state: &State, service: &Service, kind: Kind, key: (&str, &
                 .rollout
                 .as_ref()
                 .is_some_and(|it| it.state.is_paused());
-            spec["strategy"] = strategy;
-            spec["progressDeadlineSeconds"] = deadline.clamp(1, UNLIMITED).into();
-            json::set(spec, "paused", is_paused.into());
+            let mut spec = k8s::DeploymentSpec::edit(spec.json());
+            spec.strategy().set(strategy);
+            spec.progress_deadline_seconds()
+                .set(deadline.clamp(1, UNLIMITED));
+            spec.paused().set_unless_empty(is_paused);
         }
-        Mode::Global(_) => spec["updateStrategy"] = strategy,
+        Mode::Global(_) => k8s::DaemonSetSpec::edit(spec.json())
+            .update_strategy()
+            .set(strategy),
         Mode::ReplicatedJob(job) => {
-            spec["parallelism"] = job.max_concurrent().min(UNLIMITED).into();
-            spec["completions"] = job.total_completions().min(UNLIMITED).into();
+            let mut spec = k8s::JobSpec::edit(spec.json());
+            spec.parallelism().set(job.max_concurrent().min(UNLIMITED));
+            spec.completions()
+                .set(job.total_completions().min(UNLIMITED));
         }
         Mode::GlobalJob(_) => {
             let run = newest_run(service).map(|it| it.1.number);
             let slots = state.tasks_of(service.id).map(|it| it.slot);
             let nodes = BTreeSet::from_iter(slots.filter(|it| it.run() == run)).len();
-            spec["parallelism"] = nodes.into();
-            spec["completions"] = nodes.into();
+            let mut spec = k8s::JobSpec::edit(spec.json());
+            spec.parallelism().set(nodes);
+            spec.completions().set(nodes);
         }
     }
     if kind == Kind::Job {
@@ -70,8 +83,9 @@ pub(super) fn object(state: &State, service: &Service, kind: Kind, key: (&str, &
         let attempts = restart
             .and_then(|it| it.max_attempts())
             .unwrap_or(UNLIMITED);
-        spec["backoffLimit"] = attempts.min(UNLIMITED).into();
-        spec["suspend"] = service.stopped.into();
+        let mut spec = k8s::JobSpec::edit(spec.json());
+        spec.backoff_limit().set(attempts.min(UNLIMITED));
+        spec.suspend().set(service.stopped);
     }
     complete(kind.resource(), &mut object, None);
     object

@@ -24,7 +24,9 @@ pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
                 Ok(()) => {
                     tracing::warn!(to = %successor, "this manager's disk is nearly full; transferred leadership")
                 }
-                Err(error) => tracing::debug!(to = %successor, error, "leadership transfer failed"),
+                Err(error) => {
+                    tracing::debug!(to = %successor, error = format!("{error:#}"), "leadership transfer failed")
+                }
             }
             // After a successful transfer, the term ends during this wait.
             tokio::select! {

@@ -40,7 +40,7 @@ pub(super) async fn run(
 }
 
 /// Checks every update once. After a failed proposal, the next check decides again.
-async fn check(store: &Store, loads: &LoadReader) -> Result<(), String> {
+async fn check(store: &Store, loads: &LoadReader) -> anyhow::Result<()> {
     let state = store.state();
     let updating: Vec<ServiceId> = state
         .routed_services()
@@ -58,9 +58,9 @@ async fn check(store: &Store, loads: &LoadReader) -> Result<(), String> {
         };
         tracing::info!(%service, "rolling back an update that exceeds its maximum error rate");
         match store.propose_here(op).await {
-            Ok((Reply::Rejected(refusal), _)) => result = Err(refusal.to_string()),
+            Ok((Reply::Rejected(refusal), _)) => result = Err(refusal.into()),
             Ok(_) => {}
-            Err(error) => result = Err(error.to_string()),
+            Err(error) => result = Err(error.into()),
         }
     }
     result

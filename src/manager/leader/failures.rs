@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarmr_protocol::status::FailingLoop;
 use tokio::time::Instant;
 
@@ -26,7 +27,7 @@ impl Failures {
     pub(crate) fn failed(&self, activity: &str, error: impl Display) {
         let error = error.to_string();
         tracing::debug!(activity, error, "attempt failed");
-        let mut failures = self.lock();
+        let mut failures = self.0.lock();
         let since = failures
             .get(activity)
             .map_or_else(Instant::now, |it| it.since);
@@ -35,22 +36,18 @@ impl Failures {
 
     /// Records that an activity has succeeded, or is no longer needed.
     pub(crate) fn clear(&self, activity: &str) {
-        self.lock().remove(activity);
+        self.0.lock().remove(activity);
     }
 
     /// Returns the activities that have been failing for a while at `now`.
     pub(crate) fn lasting(&self, now: Instant) -> Vec<FailingLoop> {
-        let failures = self.lock();
+        let failures = self.0.lock();
         let all = failures.iter().map(|(activity, failure)| FailingLoop {
             activity: activity.clone(),
             error: failure.error.clone(),
             failing_for: now.duration_since(failure.since),
         });
         all.filter(|it| it.failing_for >= REPORT_AFTER).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Failure>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,8 +2,9 @@
 //! thousand idle nodes do not wake the leader's loop thousands of times per second.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use swarmr_spec::NodeId;
 use tokio::time::Instant;
 
@@ -17,18 +18,14 @@ pub(crate) struct Heartbeats(Arc<Mutex<Arrivals>>);
 
 impl Heartbeats {
     pub(crate) fn record(&self, node: NodeId, session: SessionId, at: Instant) {
-        self.lock().insert((node, session), at);
+        self.0.lock().insert((node, session), at);
     }
 
     /// Removes all heartbeats, and returns those of the nodes' current sessions.
     pub(super) fn take(&self, sessions: &Sessions) -> Vec<(NodeId, Instant)> {
-        let arrivals = std::mem::take(&mut *self.lock()).into_iter();
+        let arrivals = std::mem::take(&mut *self.0.lock()).into_iter();
         let current = arrivals.filter(|((node, id), _)| sessions.is_current(*node, *id));
         current.map(|((node, _), at)| (node, at)).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Arrivals> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::bail;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_spec::NodeId;
 use swarmr_state::command::{Op, RaiseLevel};
@@ -48,6 +49,7 @@ pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: Canc
                 tracing::info!(%level, "raised the cluster level; nodes can no longer be downgraded")
             }
             Err(error) => {
+                let error = format!("{error:#}");
                 failures.failed(ACTIVITY, &error);
                 if error != last_error {
                     tracing::info!(%level, error, "cannot raise the cluster level yet");
@@ -68,7 +70,7 @@ async fn raise(
     me: NodeId,
     level: ClusterVersion,
     sent: &mut BTreeSet<NodeId>,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let mut managers: Vec<_> = state.managers().collect();
     // Prepare one manager at a time, because each may be briefly unavailable. This manager goes
     // last, because preparing makes it lose leadership.
@@ -85,15 +87,15 @@ async fn raise(
         match response.await {
             Ok(ControlResponse::Done) => {}
             Ok(ControlResponse::Refused(why)) => {
-                return Err(format!("manager {}: {why}", manager.name_text()));
+                bail!("manager {}: {why}", manager.name_text());
             }
             Ok(other) => {
-                return Err(format!(
+                bail!(
                     "manager {}: unexpected response: {other:?}",
                     manager.name_text()
-                ));
+                );
             }
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error.into()),
         }
     }
     let prepared: BTreeSet<NodeId> = state.managers().map(|it| it.id).collect();
@@ -101,19 +103,19 @@ async fn raise(
         let state = store.state();
         let is_prepared = state.managers().all(|it| prepared.contains(&it.id));
         if !is_prepared || state.next_level() != Some(level) {
-            return Err("the managers have changed in the meantime".to_owned());
+            bail!("the managers have changed in the meantime");
         }
         let entry = next_entry(&state, level, sent);
         let is_last = entry.level == level;
         let nodes: Vec<NodeId> = entry.nodes.iter().map(|(id, _)| *id).collect();
         match store.propose_here(Op::RaiseLevel(Box::new(entry))).await {
-            Ok((Reply::Rejected(why), _)) => return Err(why.to_string()),
+            Ok((Reply::Rejected(why), _)) => return Err(why.into()),
             Ok(_) if is_last => {
                 sent.clear();
                 return Ok(());
             }
             Ok(_) => sent.extend(nodes),
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error.into()),
         }
     }
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use anyhow::anyhow;
 use swarmr_net::identity::{Ca, Token};
 use swarmr_spec::Timestamp;
 use swarmr_state::State;
@@ -64,14 +65,14 @@ pub(super) async fn run(store: Store, failures: Failures, over: CancellationToke
 }
 
 /// Returns the operation that completes the current rotation, unless a node still blocks it.
-fn end_of_rotation(state: &State, now: Timestamp) -> Result<Option<Op>, String> {
+fn end_of_rotation(state: &State, now: Timestamp) -> anyhow::Result<Option<Op>> {
     let rotation = state.cluster().and_then(|it| it.rotation.as_ref());
     let Some(rotation) = rotation.filter(|_| state.former_root_can_go(now)) else {
         return Ok(None);
     };
     let next = &rotation.next.authority;
     let root = Ca::from_pem(&next.root_pem, &next.key_pem)
-        .map_err(|error| format!("cannot load the new root CA: {error}"))?;
+        .map_err(|error| anyhow!("cannot load the new root CA: {error}"))?;
     Ok(Some(Op::EndRotation {
         since: rotation.since,
         digest: Token::digest_text(&root.digest()),

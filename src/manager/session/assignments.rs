@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use anyhow::anyhow;
 use bytes::Bytes;
 use swarmr_protocol::session::ToAgent;
 use swarmr_protocol::{ASSIGNMENT_BYTES_MAX, FRAME_BYTES_MAX};
@@ -48,7 +49,7 @@ pub(super) async fn stream(
             }
         });
         let encoded = encoded.await;
-        match encoded.unwrap_or_else(|| Err("internal error".to_owned())) {
+        match encoded.unwrap_or_else(|| Err(anyhow!("internal error"))) {
             Ok(encoded) => {
                 leader.failures.clear(&activity(node));
                 sent = Some(newest);
@@ -63,9 +64,9 @@ pub(super) async fn stream(
     }
 }
 
-fn chunks(old: Option<&AssignmentParts>, new: &AssignmentParts) -> Result<Vec<Bytes>, String> {
+fn chunks(old: Option<&AssignmentParts>, new: &AssignmentParts) -> anyhow::Result<Vec<Bytes>> {
     let delta = codec::encode(&AssignmentDelta::between(old, new));
-    let mut rest = Bytes::from(delta.map_err(|error| error.to_string())?);
+    let mut rest = Bytes::from(delta?);
     if rest.len() > ASSIGNMENT_BYTES_MAX {
         return Err(too_large(
             rest.len(),
@@ -83,7 +84,7 @@ fn chunks(old: Option<&AssignmentParts>, new: &AssignmentParts) -> Result<Vec<By
 }
 
 /// Encodes an assignment for an agent that does not support differences.
-fn whole(assignment: &AssignmentParts) -> Result<Bytes, String> {
+fn whole(assignment: &AssignmentParts) -> anyhow::Result<Bytes> {
     let frame = frame(&ToAgent::Assign(Box::new(
         assignment.clone().into_assignment(),
     )))?;
@@ -98,13 +99,12 @@ fn whole(assignment: &AssignmentParts) -> Result<Bytes, String> {
     }
 }
 
-fn frame(message: &ToAgent) -> Result<Bytes, String> {
-    let encoded = codec::encode(message).map_err(|error| error.to_string());
-    encoded.map(Bytes::from)
+fn frame(message: &ToAgent) -> anyhow::Result<Bytes> {
+    Ok(codec::encode(message)?.into())
 }
 
-fn too_large(bytes: usize, limit: usize, fix: &str) -> String {
+fn too_large(bytes: usize, limit: usize, fix: &str) -> anyhow::Error {
     let mib = bytes >> 20;
     let limit = limit >> 20;
-    format!("its assignment of {mib} MiB exceeds the limit of {limit} MiB: {fix}")
+    anyhow!("its assignment of {mib} MiB exceeds the limit of {limit} MiB: {fix}")
 }

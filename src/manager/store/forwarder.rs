@@ -2,9 +2,8 @@
 //!
 //! No proposal waits for an earlier call. A batch holds those that became ready at the same time.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use bytes::Bytes;
+use parking_lot::Mutex;
 use swarmr_net::quic::Pool;
 use swarmr_protocol::control::{ControlRequest, ControlResponse, PROPOSALS_MAX};
 use tokio::sync::oneshot;
@@ -43,7 +42,7 @@ impl Forwarder {
     ) -> Outcome {
         let request = encode_request(leader.node, &leader.addr, question)?;
         let (outcome, answered) = oneshot::channel();
-        self.queued().push(Queued {
+        self.queued.lock().push(Queued {
             leader: leader.clone(),
             request,
             deadline,
@@ -51,7 +50,7 @@ impl Forwarder {
         });
         // Let this thread's other requests queue their proposals. The first to resume sends all.
         tokio::task::yield_now().await;
-        let queued = std::mem::take(&mut *self.queued());
+        let queued = std::mem::take(&mut *self.queued.lock());
         for batch in batches(queued) {
             tokio::spawn(send(pool.clone(), batch));
         }
@@ -65,10 +64,6 @@ impl Forwarder {
             addr: leader.addr.clone(),
             why: why.to_owned(),
         })
-    }
-
-    fn queued(&self) -> MutexGuard<'_, Vec<Queued>> {
-        self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

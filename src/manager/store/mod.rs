@@ -11,6 +11,7 @@ mod timeouts;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use swarmr_io::clock::Clock;
 use swarmr_net::quic::Pool;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
@@ -267,7 +268,10 @@ impl Store {
         let failed =
             |why: String| Unavailable::NoQuorum(format!("leadership transfer failed: {why}"));
         match self.remote_leader(deadline).await? {
-            None => self.hand_over_from_here(to).await.map_err(failed),
+            None => self
+                .hand_over_from_here(to)
+                .await
+                .map_err(|error| failed(format!("{error:#}"))),
             Some(leader) if leader.node == to => Ok(()),
             Some(leader) => {
                 let left = deadline.saturating_duration_since(Instant::now());
@@ -284,16 +288,16 @@ impl Store {
         }
     }
 
-    pub(crate) async fn hand_over_from_here(&self, to: NodeId) -> Result<(), String> {
+    pub(crate) async fn hand_over_from_here(&self, to: NodeId) -> anyhow::Result<()> {
         let status = self.raft.status();
         let label = to.to_string();
         let member = status.members.iter().find(|member| member.label == label);
-        let member = member.ok_or_else(|| format!("node {to} is not a voting manager"))?;
+        let member = member.with_context(|| format!("node {to} is not a voting manager"))?;
         if status.is_leader() && member.id == status.id {
             return Ok(());
         }
         let transferred = self.raft.transfer_leader(Some(member.id)).await;
-        transferred.map_err(|error| error.to_string())
+        transferred.map_err(Into::into)
     }
 
     /// Waits for a leader. Returns `None` if it is this manager.

@@ -1,6 +1,7 @@
 //! Proposes operations locally on the leader or forwards them to it, and retries during leader
 //! changes.
 
+use anyhow::{anyhow, bail};
 use bytes::Bytes;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::status::{ProposeError, Unavailable};
@@ -120,12 +121,12 @@ impl Store {
         let found = tokio::select! {
             biased;
             found = self.reach_leader(deadline) => found,
-            () = self.majority_lost(requested_at) => Err("the leader is not responding".to_owned()),
+            () = self.majority_lost(requested_at) => Err(anyhow!("the leader is not responding")),
         };
         match found {
             Ok(Some(leader)) => self.propose_remote(&leader, proposal, requested_at).await,
             Ok(None) => Attempt::NotTaken("this manager just became the leader".to_owned()),
-            Err(why) => Attempt::NotTaken(why),
+            Err(error) => Attempt::NotTaken(format!("{error:#}")),
         }
     }
 
@@ -163,26 +164,21 @@ impl Store {
     }
 
     /// Finds the leader and connects to it. Returns `None` if it is this manager.
-    async fn reach_leader(&self, deadline: Instant) -> Result<Option<Leader>, String> {
+    async fn reach_leader(&self, deadline: Instant) -> anyhow::Result<Option<Leader>> {
         let leader = self.remote_leader(deadline).await;
-        let Some(leader) = leader.map_err(|error| error.to_string())? else {
+        let Some(leader) = leader? else {
             return Ok(None);
         };
         // A stale connection would accept the request without delivering it.
         if self.is_silent(leader.node) {
-            return Err(format!(
-                "the leader, node {}, is not responding",
-                leader.node
-            ));
+            bail!("the leader, node {}, is not responding", leader.node);
         }
         let left = deadline.saturating_duration_since(Instant::now());
         let connected = tokio::select! {
             connected = connect(&self.pool, leader.node, &leader.addr, left) => connected,
-            () = self.leader_changed(leader.node) => return Err("the leader just changed".to_owned()),
+            () = self.leader_changed(leader.node) => bail!("the leader just changed"),
         };
-        connected
-            .map(|()| Some(leader))
-            .map_err(|error| error.to_string())
+        connected.map(|()| Some(leader)).map_err(Into::into)
     }
 
     async fn propose_remote(

@@ -20,11 +20,7 @@ impl<'a> Plugins<'a> {
         let volumes = spec
             .mounts()
             .filter(|mount| mount.kind.as_deref().unwrap_or("volume") == "volume")
-            .filter_map(|mount| {
-                let options = mount.options.get("VolumeOptions")?;
-                options.pointer("/DriverConfig/Name")?.as_str()
-            })
-            .map(|name| ("Volume", name));
+            .map(|mount| ("Volume", mount.volume_driver()));
         let log = template.log_driver.as_ref();
         let log = log.map(|driver| ("Log", driver.name.as_str()));
         let needed = volumes

@@ -5,14 +5,15 @@ mod link;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http1::Http1;
 use link::Http2;
 pub(crate) use link::{Failure, Link};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout};
@@ -20,7 +21,6 @@ use tokio::time::{Instant, timeout};
 use crate::limits::{
     AVOID_FAILED_BACKEND, CONNECT_TIMEOUT, MAX_BACKEND_STREAMS, MAX_IDLE_PER_BACKEND,
 };
-use crate::lock;
 use crate::refusal::Refusal;
 
 /// The configured endpoints, and the removed ones that still have requests in flight.
@@ -33,7 +33,7 @@ pub(crate) struct Endpoints {
 
 impl Endpoints {
     pub(crate) fn get(&self, task: &str, address: SocketAddr) -> Arc<Endpoint> {
-        let mut all = lock(&self.all);
+        let mut all = self.all.lock();
         let new = || Arc::new(Endpoint::new(address, Arc::clone(&self.drained)));
         let endpoint = all.entry((task.to_owned(), address)).or_insert_with(new);
         endpoint.removed.store(false, SeqCst);
@@ -42,13 +42,13 @@ impl Endpoints {
 
     pub(crate) fn remove_all_but<'a>(&self, kept: impl Iterator<Item = &'a Arc<Endpoint>>) {
         let kept: HashSet<_> = kept.map(Arc::as_ptr).collect();
-        lock(&self.all).retain(|_, endpoint| {
+        self.all.lock().retain(|_, endpoint| {
             if kept.contains(&Arc::as_ptr(endpoint)) {
                 return true;
             }
             endpoint.removed.store(true, SeqCst);
-            lock(&endpoint.idle).clear();
-            lock(&endpoint.multiplexed).clear();
+            endpoint.idle.lock().clear();
+            endpoint.multiplexed.lock().clear();
             endpoint.is_draining()
         });
         // An endpoint that came back no longer needs to drain.
@@ -59,7 +59,7 @@ impl Endpoints {
     /// may have changed.
     pub(crate) fn draining(&self) -> (BTreeSet<String>, Notified<'_>) {
         let changed = self.drained.notified();
-        let all = lock(&self.all);
+        let all = self.all.lock();
         let draining = all.iter().filter(|(_, endpoint)| endpoint.is_draining());
         (
             draining.map(|((task, _), _)| task.clone()).collect(),
@@ -70,7 +70,7 @@ impl Endpoints {
     pub(crate) async fn drained(&self) {
         loop {
             let changed = self.drained.notified();
-            if !lock(&self.all).values().any(|e| e.is_draining()) {
+            if !self.all.lock().values().any(|e| e.is_draining()) {
                 return;
             }
             changed.await;
@@ -80,10 +80,12 @@ impl Endpoints {
     /// Drops the connections that were unused for `limit`, and those that their backends closed.
     pub(crate) fn close_unused(&self, limit: Duration) {
         let now = Instant::now();
-        for endpoint in lock(&self.all).values() {
-            lock(&endpoint.idle)
+        for endpoint in self.all.lock().values() {
+            endpoint
+                .idle
+                .lock()
                 .retain_mut(|idle| now - idle.since < limit && idle.connection.is_still_open());
-            lock(&endpoint.multiplexed).retain_mut(|open| {
+            endpoint.multiplexed.lock().retain_mut(|open| {
                 if Arc::strong_count(&open.connection) > 1 {
                     open.since = now;
                 }
@@ -154,7 +156,7 @@ impl Endpoint {
 
     fn pool<T>(&self, pool: &Mutex<Vec<Pooled<T>>>, connection: T) {
         let since = Instant::now();
-        let mut pool = lock(pool);
+        let mut pool = pool.lock();
         if pool.len() < MAX_IDLE_PER_BACKEND && !self.removed.load(SeqCst) {
             pool.push(Pooled { connection, since });
         }
@@ -168,9 +170,9 @@ impl Lease {
     /// An open connection that can take the request.
     pub(crate) fn pooled(&self, http2: bool) -> Option<Link> {
         if !http2 {
-            return Some(Link::Http1(lock(&self.0.idle).pop()?.connection));
+            return Some(Link::Http1(self.0.idle.lock().pop()?.connection));
         }
-        let mut all = lock(&self.0.multiplexed);
+        let mut all = self.0.multiplexed.lock();
         let open = all.iter_mut().find(|open| {
             Arc::strong_count(&open.connection) <= MAX_BACKEND_STREAMS as usize
                 && !open.connection.is_closed()
@@ -210,7 +212,10 @@ impl Lease {
     /// Sends no further requests over a connection on which one failed. Those in flight go on.
     pub(crate) fn discard(&self, link: Link) {
         if let Link::Http2(failed, _) = link {
-            lock(&self.0.multiplexed).retain(|open| !Arc::ptr_eq(&open.connection, &failed));
+            self.0
+                .multiplexed
+                .lock()
+                .retain(|open| !Arc::ptr_eq(&open.connection, &failed));
         }
     }
 }

@@ -4,12 +4,10 @@ use std::ffi::OsString;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::process::Stdio;
-use std::time::Duration;
 use std::{env, fs, io};
 
+use swarmr_os::subprocess;
 use tokio::process::Command;
-use tokio::time::{Instant, sleep};
 
 use super::folder;
 
@@ -17,8 +15,6 @@ use super::folder;
 pub(super) const IDENTITY_VARIABLE: &str = "SWARMR_PROXY_IDENTITY";
 /// The variables that affect logging. The daemon's others may hold credentials.
 const INHERITED: [&str; 4] = ["RUST_LOG", "RUST_BACKTRACE", "JOURNAL_STREAM", "NO_COLOR"];
-const START_DEADLINE: Duration = Duration::from_secs(10);
-const START_POLL: Duration = Duration::from_millis(5);
 
 /// How the daemon runs the proxy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,29 +46,16 @@ impl Launch {
         let inherited = INHERITED
             .iter()
             .filter_map(|it| Some((it, env::var_os(it)?)));
-        let mut child = Command::new(&self.program)
-            .arg0(&self.name)
-            .args(&self.arguments)
+        let mut command = Command::new(&self.program);
+        command.arg0(&self.name).args(&self.arguments);
+        command
             .env_clear()
             .envs(inherited)
-            .env(IDENTITY_VARIABLE, identity)
-            .current_dir("/")
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn()?;
+            .env(IDENTITY_VARIABLE, identity);
+        let mut child = subprocess::spawn(&mut command)?;
         let socket = folder::socket_of(&self.folder, child.id().unwrap_or_default());
-        let deadline = Instant::now() + START_DEADLINE;
-        while let Err(error) = folder::connect(&socket).await {
-            if let Some(status) = child.try_wait()? {
-                folder::remove(&socket);
-                return Err(io::Error::other(format!("it ended with {status}")));
-            }
-            if Instant::now() >= deadline {
-                child.start_kill()?;
-                return Err(error);
-            }
-            sleep(START_POLL).await;
-        }
+        let ready = subprocess::wait_until_ready(&mut child, || folder::connect(&socket));
+        ready.await.inspect_err(|_| folder::remove(&socket))?;
         tokio::spawn(async move {
             if let Ok(status) = child.wait().await
                 && !status.success()

@@ -4,18 +4,14 @@
 //! need defaults, and no variant may be renamed.
 
 use std::collections::BTreeSet;
-use std::io::{self, IoSlice, IoSliceMut};
-use std::mem::MaybeUninit;
+use std::io::{self};
 use std::net::TcpListener;
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::sync::Arc;
 
-use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
-};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use swarmr_os::subprocess::{receive_with_descriptors, send_with_descriptors};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::net::UnixStream;
 
@@ -24,8 +20,6 @@ use crate::{Config, Stats};
 pub(super) const REQUEST_BYTES_MAX: u32 = 256 << 20;
 /// Lower than the limit on requests, because the daemon does not trust the process.
 pub(super) const RESPONSE_BYTES_MAX: u32 = 32 << 20;
-/// Two ports over two address families need four.
-const SOCKETS_MAX: usize = 8;
 const LENGTH_BYTES: usize = 4;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -82,15 +76,7 @@ pub(super) async fn send(
     let length = u32::try_from(frame.len() - LENGTH_BYTES).map_err(io::Error::other)?;
     frame[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
     let descriptors: Vec<BorrowedFd<'_>> = sockets.iter().map(|it| it.as_fd()).collect();
-    let send_start = || {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(SOCKETS_MAX))];
-        let mut control = SendAncillaryBuffer::new(&mut space);
-        if !descriptors.is_empty() && !control.push(SendAncillaryMessage::ScmRights(&descriptors)) {
-            return Err(io::Error::other("too many sockets for one message"));
-        }
-        let bytes = [IoSlice::new(&frame)];
-        sendmsg(&*stream, &bytes, &mut control, SendFlags::NOSIGNAL).map_err(io::Error::from)
-    };
+    let send_start = || send_with_descriptors(&*stream, &frame, &descriptors);
     let sent = stream.async_io(Interest::WRITABLE, send_start).await?;
     stream.write_all(&frame[sent..]).await
 }
@@ -103,18 +89,7 @@ pub(super) async fn receive<T: DeserializeOwned>(
     let mut header = [0; LENGTH_BYTES];
     let mut sockets = Vec::new();
     // The sockets are attached to the first byte.
-    let receive_start = || {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(SOCKETS_MAX))];
-        let mut control = RecvAncillaryBuffer::new(&mut space);
-        let mut bytes = [IoSliceMut::new(&mut header)];
-        let received = recvmsg(&*stream, &mut bytes, &mut control, RecvFlags::CMSG_CLOEXEC)?;
-        for message in control.drain() {
-            if let RecvAncillaryMessage::ScmRights(descriptors) = message {
-                sockets.extend(descriptors.map(TcpListener::from));
-            }
-        }
-        io::Result::Ok(received.bytes)
-    };
+    let receive_start = || receive_with_descriptors(&*stream, &mut header, &mut sockets);
     let filled = stream.async_io(Interest::READABLE, receive_start).await?;
     stream.read_exact(&mut header[filled..]).await?;
     let length = u32::from_be_bytes(header);
@@ -129,7 +104,10 @@ pub(super) async fn receive<T: DeserializeOwned>(
         let why = format!("unreadable message at byte {}", error.column());
         io::Error::new(io::ErrorKind::InvalidData, why)
     })?;
-    Ok((message, sockets))
+    Ok((
+        message,
+        sockets.into_iter().map(TcpListener::from).collect(),
+    ))
 }
 
 #[cfg(test)]

@@ -20,7 +20,6 @@ use http::{HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 pub(crate) use upload::Upload;
 
-use crate::lock;
 use crate::refusal::Refusal;
 use crate::server::tunnel::{Tunnel, TunnelSlot};
 
@@ -57,7 +56,7 @@ pub(crate) async fn handle(
         Reply::Backend(download) => ResponseBody::new(Source::Backend(download), exchange),
         Reply::Upgrade(backend) => {
             if let Some(slot) = tunnel {
-                *lock(slot) = Some((backend, exchange));
+                *slot.lock() = Some((backend, exchange));
             }
             ResponseBody::empty()
         }

@@ -2,14 +2,14 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::lock;
 use crate::refusal::Refusal;
 
 /// The default is no body.
@@ -37,7 +37,7 @@ pub(super) struct Status {
 
 impl Progress {
     pub(super) fn get(&self) -> Status {
-        *lock(&self.0)
+        *self.0.lock()
     }
 
     pub(super) fn failure(&self) -> Option<Refusal> {
@@ -85,7 +85,7 @@ impl Body for Upload {
             return Poll::Ready(None);
         };
         let polled = Pin::new(&mut stream.body).poll_frame(cx);
-        let mut status = lock(&stream.progress.0);
+        let mut status = stream.progress.0.lock();
         status.waits_for_client = polled.is_pending();
         let Poll::Ready(frame) = polled else {
             return Poll::Pending;

@@ -21,7 +21,6 @@ use crate::limits::{
     CONNECTION_WINDOW_BYTES, MAX_BUFFER_BYTES, MAX_ERROR_RESETS, MAX_HEADER_BYTES, MAX_HEADERS,
     MAX_PENDING_RESETS, MAX_STREAMS, STREAM_WINDOW_BYTES,
 };
-use crate::lock;
 use crate::request::{Exchange, handle};
 
 pub(super) async fn serve_plain(socket: TcpStream, client: Arc<Client>) {
@@ -76,7 +75,7 @@ async fn serve_http1<T: Socket>(stream: &mut ClientStream<'_, T>, client: &Arc<C
     .await;
 
     let unread = connection.into_parts().read_buf;
-    let upgraded = lock(&slot).take();
+    let upgraded = slot.lock().take();
     if let (Ok(()), Some((tunnel, _exchange))) = (result, upgraded) {
         stream.scan = None;
         stream.unread = [&unread[..], &stream.unread[..]].concat().into();

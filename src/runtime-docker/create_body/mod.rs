@@ -292,38 +292,37 @@ fn port_bindings(ports: &[HostPort]) -> Option<PortMap> {
 /// Returns the security options, including those translated from Docker's `Privileges`.
 fn security_options(want: &DesiredContainer) -> Vec<String> {
     let mut options = want.host_config.security_opt.clone();
-    let Some(privileges) = want.spec.other.get("Privileges") else {
-        return options;
-    };
-    let mode = |kind: &str| privileges[kind]["Mode"].as_str().map(str::to_owned);
-    if privileges["NoNewPrivileges"].as_bool() == Some(true) {
+    let privileges = want.spec.privileges();
+    if privileges.no_new_privileges {
         options.push("no-new-privileges".to_owned());
     }
-    if mode("Seccomp").as_deref() == Some("unconfined") {
+    let seccomp = privileges.seccomp.unwrap_or_default();
+    if seccomp.mode == "unconfined" {
         options.push("seccomp=unconfined".to_owned());
     }
     // The service API has the profile in Base64, but the engine expects plain JSON.
-    let profile = privileges["Seccomp"]["Profile"].as_str();
-    let profile = profile.and_then(|profile| STANDARD.decode(profile).ok());
+    let profile = seccomp
+        .profile
+        .and_then(|profile| STANDARD.decode(profile).ok());
     if let Some(profile) = profile.and_then(|profile| String::from_utf8(profile).ok())
-        && mode("Seccomp").as_deref() == Some("custom")
+        && seccomp.mode == "custom"
     {
         options.push(format!("seccomp={profile}"));
     }
-    if mode("AppArmor").as_deref() == Some("disabled") {
+    if privileges.app_armor.is_some_and(|it| it.mode == "disabled") {
         options.push("apparmor=unconfined".to_owned());
     }
-    let selinux = &privileges["SELinuxContext"];
-    if selinux["Disable"].as_bool() == Some(true) {
+    let selinux = privileges.selinux.unwrap_or_default();
+    if selinux.disable {
         options.push("label=disable".to_owned());
     }
-    for (field, option) in [
-        ("User", "user"),
-        ("Role", "role"),
-        ("Type", "type"),
-        ("Level", "level"),
+    for (option, value) in [
+        ("user", selinux.user),
+        ("role", selinux.role),
+        ("type", selinux.kind),
+        ("level", selinux.level),
     ] {
-        if let Some(value) = selinux[field].as_str().filter(|value| !value.is_empty()) {
+        if !value.is_empty() {
             options.push(format!("label={option}:{value}"));
         }
     }

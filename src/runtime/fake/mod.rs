@@ -55,9 +55,10 @@ mod volumes;
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use swarmr_io::clock::{Clock as _, SystemClock};
 use swarmr_spec::TaskId;
 use swarmr_spec::network::Subnet;
@@ -344,7 +345,7 @@ impl FakeRuntime {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // Every critical section leaves the tables consistent, so poisoning can be ignored.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 const fn exited(code: i64) -> Phase {

@@ -1,12 +1,8 @@
 //! `--mount`: `type=bind,source=/a,target=/b,readonly`.
 
-use std::collections::BTreeMap;
-
-use serde_json::{Map, Value, json};
-
 use super::{ParseError, fields, quantity, truth};
 use crate::container::Mount;
-use crate::volume::PIN_LABEL;
+use crate::mount_options::{MountOption, OptionGroup};
 
 const KINDS: [&str; 6] = ["volume", "bind", "tmpfs", "npipe", "cluster", "image"];
 const PROPAGATIONS: [&str; 6] = [
@@ -20,7 +16,6 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
         kind: Some("volume".to_owned()),
         ..Mount::default()
     };
-    let mut options = Options::default();
     let mut is_bare_engine = false;
     for field in fields(text)? {
         let (key, value) = match field.split_once('=') {
@@ -31,19 +26,14 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
         match (key.as_str(), value) {
             ("readonly" | "ro", _) => mount.read_only = flag("readonly")?,
             ("bind-nonrecursive", _) => {
-                options.set("BindOptions", "NonRecursive", flag("bind-nonrecursive")?);
+                mount.set_option(MountOption::NonRecursive, flag("bind-nonrecursive")?)
             }
             ("bind-create-src", _) => {
-                options.set("BindOptions", "CreateMountpoint", flag("bind-create-src")?);
+                mount.set_option(MountOption::CreateMountpoint, flag("bind-create-src")?)
             }
             ("bare-engine", _) => is_bare_engine = flag("bare-engine")?,
-            ("volume-nocopy", _) => {
-                options.set("VolumeOptions", "NoCopy", flag("volume-nocopy")?);
-            }
-            ("pin", _) => {
-                let label = format!("{PIN_LABEL}={}", flag("pin")?);
-                options.read(text, "volume-label", &label)?;
-            }
+            ("volume-nocopy", _) => mount.set_option(MountOption::NoCopy, flag("volume-nocopy")?),
+            ("pin", _) => mount.set_pin(flag("pin")?),
             (_, None) => {
                 return Err(wrong(&match long_syntax(text) {
                     Some(long) => format!("KEY=VALUE pairs; use --mount {long}"),
@@ -63,11 +53,10 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
             ("target" | "dst" | "destination", Some(target)) => {
                 target.clone_into(&mut mount.target)
             }
-            (key, Some(value)) => options.read(text, key, value)?,
+            (key, Some(value)) => read_option(&mut mount, text, key, value)?,
         }
     }
-    check(text, &mount, &options)?;
-    mount.options = options.0;
+    check(text, &mount)?;
     if is_bare_engine {
         if !mount.is_bind() {
             return Err(wrong("type=bind with bare-engine"));
@@ -96,7 +85,7 @@ fn long_syntax(text: &str) -> Option<String> {
     Some(format!("type={kind},src={source},dst={target}{read_only}"))
 }
 
-fn check(text: &str, mount: &Mount, options: &Options) -> Result<(), ParseError> {
+fn check(text: &str, mount: &Mount) -> Result<(), ParseError> {
     let wrong = |allowed: &str| ParseError::new("mount", text, allowed);
     let kind = mount.kind.as_deref().unwrap_or("volume");
     if mount.target.is_empty() {
@@ -113,111 +102,73 @@ fn check(text: &str, mount: &Mount, options: &Options) -> Result<(), ParseError>
         "image" if mount.source.is_empty() => return Err(wrong("an image as the source")),
         _ => {}
     }
-    let own = match kind {
-        "volume" => "VolumeOptions",
-        "bind" => "BindOptions",
-        "tmpfs" => "TmpfsOptions",
-        "image" => "ImageOptions",
-        _ => "",
-    };
-    for group in options.0.keys() {
-        if group != own && group != "Consistency" {
-            return Err(wrong(&format!("no {group} in a mount of type {kind}")));
+    let is_misplaced =
+        |group: &OptionGroup| group.mount_type() != kind && mount.options.contains_key(group.key());
+    if let Some(group) = OptionGroup::ALL.into_iter().find(is_misplaced) {
+        return Err(wrong(&format!(
+            "no {} in a mount of type {kind}",
+            group.key()
+        )));
+    }
+    Ok(())
+}
+
+/// Sets the option of one `KEY=VALUE` pair of the mount `text`.
+fn read_option(mount: &mut Mount, text: &str, key: &str, value: &str) -> Result<(), ParseError> {
+    let wrong = |allowed: String| ParseError::new("mount", text, allowed);
+    match key {
+        "consistency" => mount.set_option(MountOption::Consistency, value),
+        "bind-propagation" => {
+            if !PROPAGATIONS.contains(&value) {
+                return Err(wrong(format!(
+                    "a bind-propagation of {}",
+                    PROPAGATIONS.join(", ")
+                )));
+            }
+            mount.set_option(MountOption::Propagation, value);
+        }
+        "bind-recursive" => match value {
+            "enabled" => {}
+            "disabled" => mount.set_option(MountOption::NonRecursive, true),
+            "writable" => mount.set_option(MountOption::ReadOnlyNonRecursive, true),
+            "readonly" => mount.set_option(MountOption::ReadOnlyForceRecursive, true),
+            _ => {
+                return Err(wrong(
+                    "a bind-recursive of enabled, disabled, writable or readonly".to_owned(),
+                ));
+            }
+        },
+        "volume-driver" => mount.set_option(MountOption::DriverName, value),
+        "volume-opt" => {
+            let (name, value) = value.split_once('=').unwrap_or((value, ""));
+            mount.insert_option(MountOption::DriverOptions, name, value);
+        }
+        "volume-label" => {
+            let (name, value) = value.split_once('=').unwrap_or((value, ""));
+            mount.insert_option(MountOption::VolumeLabels, name, value);
+        }
+        "volume-subpath" => mount.set_option(MountOption::VolumeSubpath, value),
+        "image-subpath" => mount.set_option(MountOption::ImageSubpath, value),
+        "tmpfs-size" => mount.set_option(MountOption::TmpfsSizeBytes, quantity::bytes(value)?),
+        "tmpfs-mode" => {
+            let mode = u32::from_str_radix(value, 8)
+                .map_err(|_| wrong("a tmpfs-mode in octal digits, such as 1777".to_owned()))?;
+            mount.set_option(MountOption::TmpfsMode, mode);
+        }
+        _ => {
+            return Err(wrong(format!(
+                "one of the keys type, source, target, readonly, pin, bare-engine, consistency, \
+                     bind-*, volume-*, tmpfs-*, image-subpath; got {key}"
+            )));
         }
     }
     Ok(())
 }
 
-/// The options of a mount, as Docker's API groups them.
-#[derive(Default)]
-struct Options(BTreeMap<String, Value>);
-
-impl Options {
-    fn read(&mut self, text: &str, key: &str, value: &str) -> Result<(), ParseError> {
-        let wrong = |allowed: String| ParseError::new("mount", text, allowed);
-        match key {
-            "consistency" => {
-                self.0.insert("Consistency".to_owned(), json!(value));
-            }
-            "bind-propagation" => {
-                if !PROPAGATIONS.contains(&value) {
-                    return Err(wrong(format!(
-                        "a bind-propagation of {}",
-                        PROPAGATIONS.join(", ")
-                    )));
-                }
-                self.set("BindOptions", "Propagation", value);
-            }
-            "bind-recursive" => match value {
-                "enabled" => {}
-                "disabled" => self.set("BindOptions", "NonRecursive", true),
-                "writable" => self.set("BindOptions", "ReadOnlyNonRecursive", true),
-                "readonly" => self.set("BindOptions", "ReadOnlyForceRecursive", true),
-                _ => {
-                    return Err(wrong(
-                        "a bind-recursive of enabled, disabled, writable or readonly".to_owned(),
-                    ));
-                }
-            },
-            "volume-driver" => {
-                self.driver_config().insert("Name".to_owned(), json!(value));
-            }
-            "volume-opt" => {
-                let (name, value) = value.split_once('=').unwrap_or((value, ""));
-                object(self.driver_config(), "Options").insert(name.to_owned(), json!(value));
-            }
-            "volume-label" => {
-                let (name, value) = value.split_once('=').unwrap_or((value, ""));
-                let labels = object(self.group("VolumeOptions"), "Labels");
-                labels.insert(name.to_owned(), json!(value));
-            }
-            "volume-subpath" => self.set("VolumeOptions", "Subpath", value),
-            "image-subpath" => self.set("ImageOptions", "Subpath", value),
-            "tmpfs-size" => self.set("TmpfsOptions", "SizeBytes", quantity::bytes(value)?),
-            "tmpfs-mode" => {
-                let mode = u32::from_str_radix(value, 8)
-                    .map_err(|_| wrong("a tmpfs-mode in octal digits, such as 1777".to_owned()))?;
-                self.set("TmpfsOptions", "Mode", mode);
-            }
-            _ => {
-                return Err(wrong(format!(
-                    "one of the keys type, source, target, readonly, pin, bare-engine, consistency, \
-                     bind-*, volume-*, tmpfs-*, image-subpath; got {key}"
-                )));
-            }
-        }
-        Ok(())
-    }
-
-    fn group(&mut self, name: &str) -> &mut Map<String, Value> {
-        let group = self.0.entry(name.to_owned()).or_insert_with(|| json!({}));
-        as_object(group)
-    }
-
-    fn driver_config(&mut self) -> &mut Map<String, Value> {
-        object(self.group("VolumeOptions"), "DriverConfig")
-    }
-
-    fn set(&mut self, group: &str, key: &str, value: impl Into<Value>) {
-        self.group(group).insert(key.to_owned(), value.into());
-    }
-}
-
-fn object<'a>(parent: &'a mut Map<String, Value>, key: &str) -> &'a mut Map<String, Value> {
-    as_object(parent.entry(key).or_insert_with(|| json!({})))
-}
-
-fn as_object(value: &mut Value) -> &mut Map<String, Value> {
-    if !value.is_object() {
-        *value = json!({});
-    }
-    value
-        .as_object_mut()
-        .expect("the value was just replaced with an object")
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

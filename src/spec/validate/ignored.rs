@@ -47,12 +47,20 @@ pub(super) fn check_ignored(at: &str, container: &ContainerSpec, found: &mut Fin
             "",
         );
     }
-    for (profile, modes) in [
-        ("Seccomp", ["default", "unconfined", "custom"].as_slice()),
-        ("AppArmor", ["default", "disabled"].as_slice()),
+    let privileges = container.privileges();
+    for (profile, settings, modes) in [
+        (
+            "Seccomp",
+            privileges.seccomp,
+            ["default", "unconfined", "custom"].as_slice(),
+        ),
+        (
+            "AppArmor",
+            privileges.app_armor,
+            ["default", "disabled"].as_slice(),
+        ),
     ] {
-        let privileges = container.other.get("Privileges");
-        let mode = privileges.and_then(|it| it[profile]["Mode"].as_str());
+        let mode = settings.as_ref().map(|it| it.mode.as_str());
         if let Some(mode) = mode.filter(|mode| !mode.is_empty() && !modes.contains(mode)) {
             found.warn(
                 format!("{at}.Privileges.{profile}.Mode"),

@@ -1,7 +1,5 @@
 //! Checks for settings that would prevent every node from creating or starting the container.
 
-use serde_json::Value;
-
 use super::task_volumes::{INNER_PATH, is_inner_path};
 use super::{Findings, Problem, is_name_char, quoted};
 use crate::ServiceSpec;
@@ -124,10 +122,8 @@ fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
         );
     }
     // Other drivers have their own rules for names.
-    let options = mount.options.get("VolumeOptions");
-    let driver = options.and_then(|options| options.pointer("/DriverConfig/Name"));
     let is_local = matches!(mount.kind.as_deref(), None | Some("volume"))
-        && matches!(driver.and_then(Value::as_str), None | Some("" | "local"));
+        && matches!(mount.volume_driver(), "" | "local");
     if is_local && !mount.source.contains("{{") && !mount.source.chars().all(is_name_char) {
         found.warn(
             format!("{at}.Source"),
@@ -140,7 +136,7 @@ fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::validate::{validate, warnings};

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
 use super::Findings;
 use crate::container::Mount;
-use crate::nullable::is_trivial;
+use crate::mount_options::{MountOption, OptionGroup};
 use crate::volume::{NameScope, PIN_LABEL};
 
 /// Mount types that Docker supports and swarmr does not.
@@ -56,15 +54,11 @@ pub(super) fn check_mounts(container: &str, mounts: &[Mount], found: &mut Findin
 }
 
 fn check_option_groups(mount: &Mount, kind: &str, at: &str, found: &mut Findings) {
-    for (group, owner) in [
-        ("BindOptions", "bind"),
-        ("VolumeOptions", "volume"),
-        ("TmpfsOptions", "tmpfs"),
-        ("ImageOptions", "image"),
-    ] {
-        if kind != owner && mount.options.get(group).is_some_and(|it| !is_trivial(it)) {
+    for group in OptionGroup::ALL {
+        let owner = group.mount_type();
+        if kind != owner && mount.has_options(group) {
             found.add(
-                format!("{at}.{group}"),
+                format!("{at}.{}", group.key()),
                 format!("a mount of type {kind}"),
                 &format!("these options apply only to type {owner}"),
                 "remove them",
@@ -134,11 +128,13 @@ fn check_bind(mount: &Mount, at: &str, found: &mut Findings) {
             "start it with /, or use type=volume for a named volume",
         );
     }
-    for option in ["ReadOnlyNonRecursive", "ReadOnlyForceRecursive"] {
-        let is_set = option_of(mount, "BindOptions", option).and_then(Value::as_bool);
-        if is_set == Some(true) && !mount.read_only {
+    for option in [
+        MountOption::ReadOnlyNonRecursive,
+        MountOption::ReadOnlyForceRecursive,
+    ] {
+        if mount.is_enabled(option) && !mount.read_only {
             found.add(
-                format!("{at}.BindOptions.{option}"),
+                format!("{at}.{}", option.path().join(".")),
                 "a writable mount".to_owned(),
                 "this option applies only to read-only mounts",
                 "add readonly, or remove bind-recursive",
@@ -156,7 +152,7 @@ fn check_tmpfs(mount: &Mount, at: &str, found: &mut Findings) {
             "remove it",
         );
     }
-    let bytes = option_of(mount, "TmpfsOptions", "SizeBytes").and_then(Value::as_i64);
+    let bytes = mount.option(MountOption::TmpfsSizeBytes).as_i64();
     if let Some(bytes) = bytes.filter(|bytes| *bytes < 0) {
         found.add(
             format!("{at}.TmpfsOptions.SizeBytes"),
@@ -165,10 +161,6 @@ fn check_tmpfs(mount: &Mount, at: &str, found: &mut Findings) {
             "use a size such as 64m",
         );
     }
-}
-
-fn option_of<'a>(mount: &'a Mount, group: &str, name: &str) -> Option<&'a Value> {
-    mount.options.get(group)?.get(name)
 }
 
 /// Returns whether `path` is absolute or starts with a placeholder, which may expand to an absolute

@@ -4,7 +4,7 @@ use hyper::{Method, Response, StatusCode};
 use maud::{Markup, html};
 use swarmr_api_types::format::planning::format_dry_run;
 use swarmr_api_types::planning::DryRun;
-use swarmr_docker_api::{Body, InProcessClient, Refusal, UiRequest};
+use swarmr_http_server::{Body, InProcessClient, Refusal, UiRequest};
 
 use super::{Choice, PendingChange};
 use crate::auth::UiUser;

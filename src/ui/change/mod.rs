@@ -19,7 +19,7 @@ pub(crate) use self::removal::Removal;
 pub(crate) use self::rotation::Rotation;
 pub(crate) use self::service::ServiceChange;
 pub(crate) use self::volume::VolumeChange;
-use swarmr_docker_api::Query;
+use swarmr_http_server::Query;
 use swarmr_spec::NodeId;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::{FindError, State};

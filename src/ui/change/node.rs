@@ -2,7 +2,7 @@
 
 use hyper::Method;
 use swarmr_client::target;
-use swarmr_docker_api::Query;
+use swarmr_http_server::Query;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Availability, Role};
 use swarmr_state::{Named as _, Node, State};

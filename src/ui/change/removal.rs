@@ -1,6 +1,7 @@
 //! Actions that remove an object.
 
 use hyper::Method;
+use swarmr_api_types::route::endpoint;
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_client::target;
 use swarmr_spec::remote::ClientRole;
@@ -47,7 +48,7 @@ impl Change for Removal {
 
     fn needs(&self) -> ClientRole {
         let request = self.request("any");
-        let rule = swarmr_access::rule("DELETE", &request);
+        let rule = endpoint::rule("DELETE", &request);
         rule.map_or(ClientRole::Admin, |(_, _, role, _)| *role)
     }
 }

@@ -3,7 +3,7 @@
 use hyper::Method;
 use swarmr_api_types as wire;
 use swarmr_client::target;
-use swarmr_docker_api::Query;
+use swarmr_http_server::Query;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::State;
 

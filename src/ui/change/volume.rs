@@ -2,9 +2,10 @@
 
 use hyper::Method;
 use swarmr_api_types::format::natural;
+use swarmr_api_types::route::endpoint;
 use swarmr_api_types::volume::{self, Volume};
 use swarmr_client::target;
-use swarmr_docker_api::Query;
+use swarmr_http_server::Query;
 use swarmr_spec::NodeId;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::objects::volume::VolumeAction;
@@ -45,7 +46,7 @@ impl Change for VolumeChange {
     }
 
     fn needs(&self) -> ClientRole {
-        let rule = swarmr_access::rule("POST", &self.request("any"));
+        let rule = endpoint::rule("POST", &self.request("any"));
         rule.map_or(ClientRole::Admin, |(_, _, role, _)| *role)
     }
 }

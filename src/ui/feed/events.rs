@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use swarmr_api_types::Event;
 use swarmr_client::{Streamed, filters, target};
-use swarmr_docker_api::{InProcessClient, Query};
+use swarmr_http_server::{InProcessClient, Query};
 use swarmr_spec::Timestamp;
 use tokio::time::timeout;
 

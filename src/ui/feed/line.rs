@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use swarmr_api_types::Event;
 use swarmr_api_types::route::object::ObjectKind;
-use swarmr_docker_api::LogLine;
+use swarmr_http_server::logs::LogLine;
 use swarmr_spec::Timestamp;
 use swarmr_state::{Named as _, State, Task};
 

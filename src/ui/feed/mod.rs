@@ -24,7 +24,8 @@ pub(crate) use self::events::{EventFilter, KINDS};
 pub(crate) use self::sources::LogSources;
 use swarmr_api_types::Event;
 use swarmr_api_types::uri::encode;
-use swarmr_docker_api::{Body, InProcessClient, LogLine, LogQuery, LogSubject, Query, UiRequest};
+use swarmr_http_server::logs::{LogLine, LogQuery, LogSubject};
+use swarmr_http_server::{Body, InProcessClient, Query, UiRequest};
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::State;
 

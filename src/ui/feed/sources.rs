@@ -1,6 +1,7 @@
 //! Resolves the names that a user typed to log sources. Performs no I/O.
 
-use swarmr_docker_api::{LogQuery, LogSubject, Query};
+use swarmr_http_server::Query;
+use swarmr_http_server::logs::{LogQuery, LogSubject};
 use swarmr_state::State;
 
 use crate::parts::{find_task_by_slot, stack_of};

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
 const MAX_BUCKETS: usize = 10_000;
@@ -65,7 +65,7 @@ impl Attempts {
         let name: NameHash = Sha256::digest(name).into();
         let from = source(from);
         let pair = Bucket::Pair(name, from);
-        let mut buckets = self.lock();
+        let mut buckets = self.0.lock();
         let charged = if buckets.familiar.contains(&pair) {
             vec![pair]
         } else {
@@ -83,7 +83,7 @@ impl Attempts {
 
     /// Refunds an attempt that has no result.
     pub(crate) fn cancel(&self, attempt: Attempt) {
-        let mut buckets = self.lock();
+        let mut buckets = self.0.lock();
         for bucket in attempt.charged {
             if let Some(full_at) = buckets.full_at.get_mut(&bucket) {
                 *full_at = full_at.checked_sub(bucket.limit().1).unwrap_or(*full_at);
@@ -95,17 +95,13 @@ impl Attempts {
     pub(crate) fn succeeded(&self, attempt: Attempt) {
         let pair = attempt.pair;
         self.cancel(attempt);
-        let mut buckets = self.lock();
+        let mut buckets = self.0.lock();
         buckets.full_at.remove(&pair);
         buckets.familiar.retain(|other| *other != pair);
         if buckets.familiar.len() >= MAX_FAMILIAR {
             buckets.familiar.pop_front();
         }
         buckets.familiar.push_back(pair);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Buckets> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -216,7 +212,7 @@ mod tests {
             let name = number.to_string();
             attempts.begin(&name, address(number), now).unwrap();
         }
-        assert!(attempts.lock().full_at.len() <= MAX_BUCKETS);
+        assert!(attempts.0.lock().full_at.len() <= MAX_BUCKETS);
         let wait = attempts.begin("alice", address(0), now).unwrap_err();
         assert_eq!(wait, SECOND * 60);
     }

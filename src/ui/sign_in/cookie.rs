@@ -3,7 +3,7 @@
 
 use hyper::Response;
 use hyper::header::{HeaderValue, SET_COOKIE};
-use swarmr_docker_api::{Body, PAGE, UiRequest};
+use swarmr_http_server::{Body, PAGE, UiRequest};
 use swarmr_spec::Nanos;
 
 pub(crate) fn set(

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use hyper::header::RETRY_AFTER;
 use hyper::{Method, Response, StatusCode};
 use maud::html;
-use swarmr_docker_api::{Body, PAGE, SignInError, UiRequest};
+use swarmr_http_server::{Body, PAGE, SignInError, UiRequest};
 use swarmr_spec::Nanos;
 
 pub(crate) use self::attempts::Attempts;
@@ -57,7 +57,7 @@ pub(crate) async fn submit(gate: &Authenticator, visit: &UiRequest) -> Response<
         Err(wait) => return too_many(visit, wait),
     };
     let secret = new_secret();
-    let started = visit.start_session((name, password), session_id(&secret), SESSION_LIFETIME);
+    let started = visit.start_session(name, password, session_id(&secret), SESSION_LIFETIME);
     match started.await {
         Ok(()) => gate.attempts.succeeded(attempt),
         Err(SignInError::Incorrect) => {

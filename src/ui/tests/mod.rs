@@ -13,7 +13,8 @@ use swarmr_api_types::load::{LoadHistory, LoadReport, NodeLoad, NodeUsage, Usage
 use swarmr_api_types::planning::Explanation;
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_api_types::{Actor, Event};
-use swarmr_docker_api::{LogLine, Query};
+use swarmr_http_server::Query;
+use swarmr_http_server::logs::LogLine;
 use swarmr_protocol::status::Consensus;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{NodeId, TaskId, Timestamp};

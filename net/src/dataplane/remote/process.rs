@@ -1,26 +1,19 @@
 //! Lifecycle of the data plane process: starting, reconnecting, sending requests, killing and
 //! stopping.
 
-use std::io;
 use std::path::Path;
-use std::process::Stdio;
-use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use swarmr_os::subprocess;
 use tokio::net::UnixStream;
 use tokio::process::Command;
-use tokio::time::Instant;
 
 use super::{Launch, Remote, RemoteError, orphans};
 use crate::dataplane::client::{exchange, greet, send_one, yield_all};
 use crate::dataplane::message::{GENERATION, PlaneRequest, PlaneResponse};
 use crate::dataplane::port_53;
 use crate::dataplane::server::{others_in, socket_in};
-
-/// Deadline for the first response of a newly started process.
-const START_DEADLINE: Duration = Duration::from_secs(10);
-const START_POLL: Duration = Duration::from_millis(5);
 
 impl Remote {
     /// Sends a request. If the process has died, restarts it and retries once.
@@ -72,26 +65,11 @@ impl Remote {
             program: launch.program.clone(),
             source,
         };
-        let mut child = Command::new(&launch.program)
-            .args(&launch.arguments)
-            .current_dir("/")
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn()
-            .map_err(problem)?;
-        let deadline = Instant::now() + START_DEADLINE;
-        loop {
-            match greet(path).await {
-                Ok(stream) => return Ok(stream),
-                Err(error) if Instant::now() >= deadline => return Err(problem(error)),
-                Err(_) => {}
-            }
-            if let Ok(Some(status)) = child.try_wait() {
-                let how = io::Error::other(format!("it exited with {status}"));
-                return Err(problem(how));
-            }
-            tokio::time::sleep(START_POLL).await;
-        }
+        let child = subprocess::spawn(Command::new(&launch.program).args(&launch.arguments));
+        let mut child = child.map_err(problem)?;
+        subprocess::wait_until_ready(&mut child, || greet(path))
+            .await
+            .map_err(problem)
     }
 
     /// Kills an unresponsive data plane process, because it still holds sockets and devices that

@@ -1,9 +1,10 @@
 //! Storage of an identity in a directory.
 
 use std::path::Path;
+use std::{fs, io};
+use swarmr_os::file::write_atomically;
 
 use super::{IdentityError, NodeIdentity, certificates};
-use crate::identity::files;
 use crate::identity::key::NodeKey;
 use crate::identity::peer::{self, PeerIdentity};
 
@@ -20,7 +21,7 @@ impl NodeIdentity {
     /// of text.
     pub fn save(&self, directory: &Path, written_key: &str) -> Result<(), IdentityError> {
         let write = |name: &str, mode, contents: &str| {
-            files::write_atomically(directory, name, mode, contents).map_err(|source| {
+            write_atomically(&directory.join(name), mode, contents.as_bytes()).map_err(|source| {
                 IdentityError::File {
                     path: directory.join(name),
                     action: "written",
@@ -63,7 +64,7 @@ impl NodeIdentity {
 
 fn read(directory: &Path, name: &str) -> Result<Option<String>, IdentityError> {
     let path = directory.join(name);
-    files::read_if_present(&path).map_err(|source| IdentityError::File {
+    read_if_present(&path).map_err(|source| IdentityError::File {
         path,
         action: "read",
         source,
@@ -73,6 +74,15 @@ fn read(directory: &Path, name: &str) -> Result<Option<String>, IdentityError> {
 /// Splits the file into the stored key and the chain.
 fn split(node: &str) -> (&str, &str) {
     node.split_at(node.find("-----BEGIN CERTIFICATE").unwrap_or(node.len()))
+}
+
+/// Reads a file, or returns `None` if it does not exist.
+fn read_if_present(path: &Path) -> io::Result<Option<String>> {
+    match fs::read_to_string(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 #[cfg(test)]
@@ -118,22 +128,22 @@ mod tests {
         assert_eq!(loaded.chain_pem(), saved.chain_pem());
         assert_eq!(loaded.not_after(), saved.not_after());
         assert!(loaded.trusts(&ca.digest()));
-        let mode = std::fs::metadata(directory.path().join(NODE_FILE))
+        let mode = fs::metadata(directory.path().join(NODE_FILE))
             .unwrap()
             .permissions()
             .mode();
         assert_eq!(mode & 0o777, 0o600);
-        let names = std::fs::read_dir(directory.path()).unwrap().count();
+        let names = fs::read_dir(directory.path()).unwrap().count();
         assert_eq!(names, 2, "temporary files are gone");
     }
 
     #[test]
     fn damaged_files_are_refused_by_name() {
         let directory = tempfile::tempdir().unwrap();
-        std::fs::write(directory.path().join(NODE_FILE), "garbage").unwrap();
+        fs::write(directory.path().join(NODE_FILE), "garbage").unwrap();
         assert!(matches!(load(directory.path()), Err(IdentityError::Key(_))));
-        std::fs::remove_file(directory.path().join(NODE_FILE)).unwrap();
-        std::fs::create_dir(directory.path().join(NODE_FILE)).unwrap();
+        fs::remove_file(directory.path().join(NODE_FILE)).unwrap();
+        fs::create_dir(directory.path().join(NODE_FILE)).unwrap();
         let error = load(directory.path()).unwrap_err();
         assert!(error.to_string().contains(NODE_FILE));
     }

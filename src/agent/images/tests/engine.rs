@@ -125,13 +125,13 @@ impl Engine {
 
     /// Marks an image as pulled by this digest.
     pub(super) fn mark_pulled(&self, id: Digest, reference: &str) {
-        let mut images = self.images.lock().unwrap();
+        let mut images = self.images.lock();
         let stored = images.get_mut(&id).unwrap();
         stored.registry_references.push(reference.to_owned());
     }
 
     pub(super) fn clear(&self) {
-        self.images.lock().unwrap().clear();
+        self.images.lock().clear();
     }
 
     fn store(&self, id: Digest, built: Built, files: Files) {
@@ -141,11 +141,11 @@ impl Engine {
             tags: Vec::new(),
             registry_references: Vec::new(),
         };
-        self.images.lock().unwrap().insert(id, stored);
+        self.images.lock().insert(id, stored);
     }
 
     fn move_tag(&self, image: Digest, name: &str) {
-        for (id, stored) in self.images.lock().unwrap().iter_mut() {
+        for (id, stored) in self.images.lock().iter_mut() {
             stored.tags.retain(|tag| tag != name);
             stored.tags.extend((*id == image).then(|| name.to_owned()));
         }
@@ -153,7 +153,7 @@ impl Engine {
 
     /// Returns the content of a layer of any stored image.
     fn layer(&self, digest: Digest) -> Option<Bytes> {
-        let images = self.images.lock().unwrap();
+        let images = self.images.lock();
         let mut layers = images.values().flat_map(|stored| &stored.built.layers);
         layers.find(|layer| digest_of(layer) == digest).cloned()
     }
@@ -162,7 +162,7 @@ impl Engine {
 #[async_trait]
 impl ImageEngine for Engine {
     async fn find(&self, reference: &str) -> Result<Option<ImageView>, RuntimeError> {
-        let images = self.images.lock().unwrap();
+        let images = self.images.lock();
         let found = images.iter().find(|(id, stored)| {
             let mut names = stored.tags.iter().chain(&stored.registry_references);
             id.to_string() == reference || names.any(|name| name == reference)
@@ -181,7 +181,7 @@ impl ImageEngine for Engine {
     }
 
     async fn images(&self) -> Result<Vec<HeldImage>, RuntimeError> {
-        let images = self.images.lock().unwrap();
+        let images = self.images.lock();
         let held = images.iter().map(|(id, stored)| HeldImage {
             id: id.to_string(),
             names: stored.tags.clone(),
@@ -193,7 +193,7 @@ impl ImageEngine for Engine {
     fn save(&self, image: Digest) -> Archive {
         self.saved.fetch_add(1, Ordering::SeqCst);
         let mut tar = Vec::new();
-        for (path, content) in &self.images.lock().unwrap()[&image].files {
+        for (path, content) in &self.images.lock()[&image].files {
             let bytes = content.len() as u64;
             tar.extend(file_header(path, bytes));
             tar.extend_from_slice(content);
@@ -272,13 +272,7 @@ impl ImageEngine for Engine {
         reference: &str,
         _login: Option<&swarmr_spec::secret::SecretPayload>,
     ) -> Result<(), RuntimeError> {
-        if self
-            .published
-            .lock()
-            .unwrap()
-            .iter()
-            .any(|it| it == reference)
-        {
+        if self.published.lock().iter().any(|it| it == reference) {
             Ok(())
         } else {
             Err(RuntimeError::NoSuchImage("manifest unknown".to_owned()))

@@ -135,11 +135,7 @@ async fn a_failed_pull_of_a_registrys_image_falls_back_with_a_warning() {
         );
         if uses_containerd {
             for node in &nodes {
-                node.engine
-                    .published
-                    .lock()
-                    .unwrap()
-                    .push(format!("missing@{id}"));
+                node.engine.published.lock().push(format!("missing@{id}"));
             }
         } else {
             nodes[0]

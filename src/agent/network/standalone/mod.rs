@@ -10,12 +10,14 @@ mod changes;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow, bail};
 use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use parking_lot::{Mutex, MutexGuard};
 use swarmr_protocol::attachment::{AttachError, OverlayAddress, ReservedAttachment};
 use swarmr_runtime::{Runtime, RuntimeError, StandaloneContainer};
 use swarmr_spec::RequestId;
@@ -137,7 +139,7 @@ impl Tracker {
         registry.reserve(request).await?;
         let installed = timeout(INSTALL_WITHIN, self.installed(id)).await;
         let (assignment, reservation) = installed
-            .unwrap_or_else(|_| Err(format!("it was not installed within {INSTALL_WITHIN:?}")))
+            .unwrap_or_else(|_| Err(anyhow!("it was not installed within {INSTALL_WITHIN:?}")))
             .map_err(|why| {
                 AttachError::Unavailable(format!("network {name} is not ready on this node: {why}"))
             })?;
@@ -145,8 +147,8 @@ impl Tracker {
             .ok_or(AttachError::NoSuchNetwork)
     }
 
-    async fn installed(&self, id: RequestId) -> Result<(Arc<Assignment>, Reservation), String> {
-        let stopped = |_| "the agent has stopped".to_owned();
+    async fn installed(&self, id: RequestId) -> anyhow::Result<(Arc<Assignment>, Reservation)> {
+        let stopped = |_| anyhow!("the agent has stopped");
         let find = |assignment: &Option<Arc<Assignment>>| {
             let assignment = assignment.as_ref()?;
             let mut reservations = assignment.attachments.as_ref()?.reservations.iter();
@@ -159,7 +161,7 @@ impl Tracker {
             found.is_some()
         });
         drop(assigned.await.map_err(stopped)?);
-        let (assignment, reservation) = found.ok_or("it was not assigned")?;
+        let (assignment, reservation) = found.context("it was not assigned")?;
         let network = reservation.network;
         let mut progress = self.progress.clone();
         let settled = progress.wait_for(|it| {
@@ -172,7 +174,10 @@ impl Tracker {
             .problems
             .get(&network)
             .cloned();
-        problem.map_or(Ok((assignment, reservation)), Err)
+        match problem {
+            Some(problem) => bail!(problem),
+            None => Ok((assignment, reservation)),
+        }
     }
 
     /// Returns the name servers for a new container on `overlay`. `requested` holds the user's
@@ -369,7 +374,7 @@ impl Tracker {
 
     fn pending(&self) -> MutexGuard<'_, BTreeSet<RequestId>> {
         // Inserting and removing cannot leave the set half changed.
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 }
 

@@ -1,12 +1,14 @@
 //! The user of a Kubernetes container, from its spec and its image.
 
+use anyhow::{anyhow, bail};
+
 /// Returns the engine's `USER[:GROUP]` for a container, where empty means the image's. `requested`
 /// may be `:GID`. `of_image` is `None` if the engine does not report it.
 pub(crate) fn effective_user(
     requested: &str,
     of_image: Option<&str>,
     must_not_be_root: bool,
-) -> Result<String, String> {
+) -> anyhow::Result<String> {
     let is_inherited = name_in(requested).is_empty();
     if requested.is_empty() && !must_not_be_root {
         return Ok(String::new());
@@ -14,7 +16,7 @@ pub(crate) fn effective_user(
     let user = match (is_inherited, of_image) {
         (false, _) => requested.to_owned(),
         (true, None) => {
-            return Err("the engine does not report the image's user: set runAsUser".to_owned());
+            bail!("the engine does not report the image's user: set runAsUser");
         }
         // Naming the user keeps the check true if the image's tag moves before the creation.
         (true, Some(user)) if requested.is_empty() => user.to_owned(),
@@ -29,9 +31,9 @@ pub(crate) fn effective_user(
         return Ok(user);
     }
     Err(match (is_root, is_inherited) {
-        (true, true) => "container has runAsNonRoot and image will run as root".to_owned(),
-        (true, false) => "container's runAsUser breaks non-root policy".to_owned(),
-        (false, _) => format!(
+        (true, true) => anyhow!("container has runAsNonRoot and image will run as root"),
+        (true, false) => anyhow!("container's runAsUser breaks non-root policy"),
+        (false, _) => anyhow!(
             "container has runAsNonRoot and image has non-numeric user ({name}), cannot verify \
              user is non-root"
         ),
@@ -55,7 +57,7 @@ mod tests {
             (":6", "app:staff", "app:6"),
         ] {
             let user = effective_user(requested, Some(image), false);
-            assert_eq!(user.as_deref(), Ok(expected));
+            assert_eq!(user.unwrap(), expected);
         }
         assert!(effective_user(":6", None, false).is_err());
     }
@@ -72,7 +74,7 @@ mod tests {
             ("", "nobody", Err("non-numeric user (nobody)")),
         ] {
             match (effective_user(requested, Some(image), true), expected) {
-                (Err(error), Err(part)) => assert!(error.contains(part), "{error}"),
+                (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),
                 (user, _) => assert_eq!(user.as_deref().ok(), expected.ok()),
             }
         }

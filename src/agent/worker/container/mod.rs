@@ -9,6 +9,7 @@ use swarmr_spec::ContainerSpec;
 use swarmr_spec::container::Mount;
 use swarmr_spec::extension::HostConfig;
 use swarmr_spec::generic::environment;
+use swarmr_spec::mount_options::{MountOption, OptionGroup};
 use swarmr_spec::service::{Labels, LogDriver, ResourceRequirements, Resources};
 use swarmr_spec::template::{TemplateError, TemplateFields, expand};
 use swarmr_state::objects::node::NodeDescription;
@@ -134,14 +135,11 @@ fn drop_raw_sockets(spec: &mut ContainerSpec) {
 /// the engine's API would reject them.
 fn drop_misplaced_options(mount: &mut Mount) {
     if mount.kind.as_deref() != Some("tmpfs") {
-        mount.options.remove("TmpfsOptions");
+        mount.remove_options(OptionGroup::Tmpfs);
     }
-    let bind = mount.options.get_mut("BindOptions");
-    if let Some(bind) = bind.and_then(serde_json::Value::as_object_mut)
-        && !mount.read_only
-    {
-        bind.remove("ReadOnlyNonRecursive");
-        bind.remove("ReadOnlyForceRecursive");
+    if !mount.read_only {
+        mount.remove_option(MountOption::ReadOnlyNonRecursive);
+        mount.remove_option(MountOption::ReadOnlyForceRecursive);
     }
 }
 

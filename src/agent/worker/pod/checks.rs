@@ -41,10 +41,24 @@ pub(super) struct Target {
 }
 
 /// Why a probe or a hook did not pass.
-enum Failure {
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("{0}")]
     Container(String),
     /// The engine could not run the command, which says nothing about the container.
+    #[error("{0}")]
     Engine(String),
+}
+
+/// Why a container must be stopped.
+#[derive(Debug, thiserror::Error)]
+enum CheckFailure {
+    #[error("postStart hook failed: {0}")]
+    PostStart(Failure),
+    #[error("startup probe failed: {0}")]
+    Startup(Failure),
+    #[error("liveness probe failed: {0}")]
+    Liveness(Failure),
 }
 
 /// The background task that checks a container for as long as it runs.
@@ -110,7 +124,8 @@ impl Monitor {
             changed,
         };
         let running = tokio::spawn(async move {
-            let stop_reason = checker.run(runs_hooks).await.err();
+            let failure = checker.run(runs_hooks).await.err();
+            let stop_reason = failure.as_ref().map(CheckFailure::to_string);
             checker.update(|checks| checks.stop_reason = checks.stop_reason.take().or(stop_reason));
         });
         Self {
@@ -126,13 +141,12 @@ impl Monitor {
 
 impl Checker {
     /// Returns an error as soon as the container must be stopped.
-    async fn run(&self, runs_hooks: bool) -> Result<(), String> {
+    async fn run(&self, runs_hooks: bool) -> Result<(), CheckFailure> {
         let options = &self.target.options;
         if runs_hooks && !options.post_start.is_empty() {
             self.explain("waiting for its postStart hook".to_owned());
             let ran = self.target.run_hooks(&options.post_start, HOOK_TIMEOUT);
-            ran.await
-                .map_err(|why| format!("postStart hook failed: {why}"))?;
+            ran.await.map_err(CheckFailure::PostStart)?;
         }
         let has_started = self.checks.borrow().has_started;
         if let Some(probe) = options.startup_probe.as_ref().filter(|_| !has_started) {
@@ -143,19 +157,19 @@ impl Checker {
         tokio::try_join!(self.watch_liveness(), self.watch_readiness()).map(drop)
     }
 
-    async fn watch_startup(&self, probe: &Probe) -> Result<(), String> {
+    async fn watch_startup(&self, probe: &Probe) -> Result<(), CheckFailure> {
         let mut rounds = Rounds::new(probe, self.first_round(probe));
         while let Err(why) = rounds.next(&self.target, true).await {
-            let why = format!("startup probe failed: {why}");
+            let why = CheckFailure::Startup(why);
             if rounds.failures >= probe.failure_threshold() {
                 return Err(why);
             }
-            self.set_unready(why, &mut rounds);
+            self.set_unready(why.to_string(), &mut rounds);
         }
         Ok(())
     }
 
-    async fn watch_liveness(&self) -> Result<(), String> {
+    async fn watch_liveness(&self) -> Result<(), CheckFailure> {
         let Some(probe) = &self.target.options.liveness_probe else {
             return Ok(());
         };
@@ -164,12 +178,12 @@ impl Checker {
             if let Err(why) = rounds.next(&self.target, true).await
                 && rounds.failures >= probe.failure_threshold()
             {
-                return Err(format!("liveness probe failed: {why}"));
+                return Err(CheckFailure::Liveness(why));
             }
         }
     }
 
-    async fn watch_readiness(&self) -> Result<(), String> {
+    async fn watch_readiness(&self) -> Result<(), CheckFailure> {
         let set_ready = || self.update(|it| (it.ready, it.reason) = (Some(true), String::new()));
         let Some(probe) = &self.target.options.readiness_probe else {
             set_ready();
@@ -263,7 +277,7 @@ impl<'a> Rounds<'a> {
 
     /// Waits for the next result that counts. With `is_fatal`, failures of a paused container do
     /// not, because a backup pauses it.
-    async fn next(&mut self, target: &Target, is_fatal: bool) -> Result<(), String> {
+    async fn next(&mut self, target: &Target, is_fatal: bool) -> Result<(), Failure> {
         loop {
             sleep_until(self.due).await;
             let began = Instant::now();
@@ -279,7 +293,7 @@ impl<'a> Rounds<'a> {
                 }
                 Err(Failure::Engine(error)) => tracing::debug!(error, "cannot run a probe"),
                 Err(Failure::Container(_)) if is_fatal && target.is_paused().await => {}
-                Err(Failure::Container(why)) => {
+                Err(why) => {
                     self.successes = 0;
                     self.failures = self.failures.saturating_add(1);
                     return Err(why);
@@ -291,7 +305,7 @@ impl<'a> Rounds<'a> {
 
 impl Target {
     /// Runs hooks in order, up to the first that fails.
-    pub(super) async fn run_hooks(&self, hooks: &[Hook], timeout: Duration) -> Result<(), String> {
+    pub(super) async fn run_hooks(&self, hooks: &[Hook], timeout: Duration) -> Result<(), Failure> {
         for hook in hooks {
             let result = match (&hook.http, hook.sleep) {
                 (Some(http), _) => self.request(&http.port, http_protocol(http), timeout).await,
@@ -310,7 +324,7 @@ impl Target {
                     self.exec(exec).await
                 }
             };
-            result.map_err(|(Failure::Container(why) | Failure::Engine(why))| why)?;
+            result?;
         }
         Ok(())
     }

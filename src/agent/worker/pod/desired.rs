@@ -8,6 +8,7 @@ use swarmr_runtime::container::{DesiredContainer, Networking, Swap};
 use swarmr_runtime::{SANDBOX_IMAGE, SANDBOX_PROGRAM};
 use swarmr_spec::container::{LABEL_CONTAINER, LABEL_SANDBOX, Mount};
 use swarmr_spec::extension::{ContainerRole, HostConfig};
+use swarmr_spec::mount_options::MountOption;
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::service::{LogDriver, Resources};
 use swarmr_spec::{ContainerSpec, Nanos, ServiceSpec};
@@ -188,10 +189,7 @@ fn held_volumes(
         let want = desired_member(config, machine, member, (0, 0), None)?;
         for mut mount in want.spec.mounts {
             if is_held(&config.spec, &mount) && !held.iter().any(|it| it.source == mount.source) {
-                let options = mount.options.get_mut("VolumeOptions");
-                if let Some(options) = options.and_then(serde_json::Value::as_object_mut) {
-                    options.remove("Subpath");
-                }
+                mount.remove_option(MountOption::VolumeSubpath);
                 mount.target = held_path(&mount.source);
                 mount.read_only = true;
                 held.push(mount);

@@ -190,7 +190,7 @@ impl PodWorker {
         let image = image.ok_or_else(absent)?;
         let must_not_be_root = self.members[position].options.run_as_non_root;
         let user = effective_user(&spec.user, image.user.as_deref(), must_not_be_root);
-        spec.user = user.map_err(Obstacle::Fatal)?;
+        spec.user = user.map_err(|error| Obstacle::Fatal(error.to_string()))?;
         self.pod.members[position].image_id = image.id;
         Ok(())
     }

@@ -6,6 +6,7 @@ use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 
 use swarmr_spec::container::Mount;
+use swarmr_spec::mount_options::MountOption;
 
 use super::PodWorker;
 use super::launch::Obstacle;
@@ -25,9 +26,7 @@ impl PodWorker {
     /// Creates the missing sources of host paths that ask for it, which older engines cannot.
     pub(super) async fn create_host_paths(&mut self, mounts: &mut [Mount]) -> Result<(), Obstacle> {
         for mount in mounts {
-            let options = mount.options.get_mut("BindOptions");
-            let options = options.and_then(serde_json::Value::as_object_mut);
-            let creates = options.and_then(|it| it.remove("CreateMountpoint"));
+            let creates = mount.remove_option(MountOption::CreateMountpoint);
             if creates != Some(true.into()) || self.base.shared.storage.is_none() {
                 continue;
             }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::PodWorker;
+use super::checks::Failure;
 use crate::task::pod::order::StopKind;
 use crate::worker::stop::ORPHAN_GRACE;
 
@@ -50,9 +51,13 @@ impl PodWorker {
         let task = self.base.task;
         self.stops.spawn(async move {
             let ran = timeout(left(), target.run_hooks(&hooks, left())).await;
-            let late = |_| Err("it did not end within the stop grace period".to_owned());
+            let late = |_| {
+                Err(Failure::Container(
+                    "it did not end within the stop grace period".to_owned(),
+                ))
+            };
             if let Err(error) = ran.unwrap_or_else(late) {
-                tracing::warn!(%task, container = container.id, error, "a preStop hook failed");
+                tracing::warn!(%task, container = container.id, %error, "a preStop hook failed");
             }
             let grace = left().max(grace.min(GRACE_MIN));
             (position, runtime.stop(&container.id, grace).await)

@@ -10,9 +10,10 @@ use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarmr_io::task_socket::{TaskConnection, task_socket_directory};
 use swarmr_spec::TaskId;
 use swarmr_spec::container::Mount;
@@ -137,7 +138,7 @@ impl TaskSockets {
 
     /// Closes and removes a task's socket, if it has one.
     pub(crate) fn release(&self, task: TaskId) {
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         let Some(listener) = open.remove(&task) else {
             return;
         };
@@ -159,7 +160,7 @@ impl TaskSockets {
 
     /// The tasks that have a socket.
     pub fn tasks(&self) -> Vec<TaskId> {
-        self.lock().keys().copied().collect()
+        self.open.lock().keys().copied().collect()
     }
 
     fn is_for_engine(&self, mount: &Mount) -> bool {
@@ -175,7 +176,7 @@ impl TaskSockets {
     }
 
     fn listen(&self, task: TaskId, name: &str) -> Result<PathBuf, SocketError> {
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         if let Some(listener) = open.get(&task) {
             return Ok(listener.path.clone());
         }
@@ -230,10 +231,6 @@ impl TaskSockets {
         fs::set_permissions(&staging, model.permissions())?;
         fs::rename(&staging, path)?;
         Ok(listener)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Listener>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod kubeconfig;
 
 use std::path::PathBuf;
 
+use anyhow::anyhow;
 use clap::{Args, Subcommand, ValueEnum};
 use swarmr_api_types::client::{Client, ClientCreate, ClientCreated};
 use swarmr_api_types::format::{age, natural};
@@ -210,18 +211,18 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
 }
 
 /// Parses a positive duration, or a number of days such as `90d`.
-pub(crate) fn lifetime(text: &str) -> Result<Nanos, String> {
+pub(crate) fn lifetime(text: &str) -> anyhow::Result<Nanos> {
     let days = text
         .strip_suffix('d')
         .and_then(|days| days.parse::<i64>().ok());
     let length = match days {
         Some(days) => Nanos::from_secs(days.saturating_mul(24 * 3600)),
-        None => parse::duration(text).map_err(|error| error.to_string())?,
+        None => parse::duration(text)?,
     };
     if length > Nanos::ZERO {
         Ok(length)
     } else {
-        Err("expected a positive duration, such as 90d".to_owned())
+        Err(anyhow!("expected a positive duration, such as 90d"))
     }
 }
 
@@ -241,8 +242,8 @@ mod tests {
 
     #[test]
     fn lifetimes_may_be_days() {
-        assert_eq!(lifetime("2d"), Ok(Nanos::from_secs(48 * 3600)));
-        assert_eq!(lifetime("1h30m"), Ok(Nanos::from_secs(5400)));
+        assert_eq!(lifetime("2d").unwrap(), Nanos::from_secs(48 * 3600));
+        assert_eq!(lifetime("1h30m").unwrap(), Nanos::from_secs(5400));
         for (wrong, reason) in [
             ("", "invalid duration"),
             ("0", "a positive duration"),
@@ -251,7 +252,7 @@ mod tests {
             ("d", "invalid duration"),
             ("soon", "invalid duration"),
         ] {
-            let error = lifetime(wrong).unwrap_err();
+            let error = lifetime(wrong).unwrap_err().to_string();
             assert!(error.contains(reason), "{wrong}: {error}");
         }
     }

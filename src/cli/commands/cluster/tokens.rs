@@ -140,7 +140,7 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     Failure::join(failures)
 }
 
-fn expiry(text: &str) -> Result<Nanos, String> {
+fn expiry(text: &str) -> anyhow::Result<Nanos> {
     match text {
         "0" => Ok(Nanos::ZERO),
         text => lifetime(text),

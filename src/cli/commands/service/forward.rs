@@ -42,18 +42,18 @@ struct Ports {
 }
 
 impl FromStr for Ports {
-    type Err = String;
+    type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || "expected [LOCAL:]PORT, such as 8080:80".to_owned();
-        let port = |text: &str| text.parse::<u16>().map_err(|_| wrong());
+    fn from_str(text: &str) -> Result<Self, &'static str> {
+        let expected = "expected [LOCAL:]PORT, such as 8080:80";
+        let port = |text: &str| text.parse::<u16>().map_err(|_| expected);
         let (local, container) = match text.split_once(':') {
             Some(("", container)) => (0, port(container)?),
             Some((local, container)) => (port(local)?, port(container)?),
             None => (port(text)?, port(text)?),
         };
         match container {
-            0 => Err(wrong()),
+            0 => Err(expected),
             _ => Ok(Self { local, container }),
         }
     }

@@ -1,7 +1,8 @@
 //! Resolves the names of configs, secrets and networks to the IDs that the API requires.
 
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use swarmr_spec::file::{FileKind, FileTarget, target_in};
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::parse::FileReference;
 use swarmr_spec::service::NetworkAttachmentConfig;
@@ -28,7 +29,7 @@ pub(super) async fn configs(
     context: &Context,
     references: &[FileReference],
 ) -> Result<Vec<Value>, Failure> {
-    resolve(context, "configs", "Config", references).await
+    resolve(context, "configs", FileKind::Config, references).await
 }
 
 /// Resolves references into entries of `ContainerSpec.Secrets`.
@@ -36,13 +37,13 @@ pub(super) async fn secrets(
     context: &Context,
     references: &[FileReference],
 ) -> Result<Vec<Value>, Failure> {
-    resolve(context, "secrets", "Secret", references).await
+    resolve(context, "secrets", FileKind::Secret, references).await
 }
 
 async fn resolve(
     context: &Context,
     path: &str,
-    kind: &str,
+    kind: FileKind,
     references: &[FileReference],
 ) -> Result<Vec<Value>, Failure> {
     if references.is_empty() {
@@ -68,7 +69,7 @@ async fn resolve(
                 .ok_or_else(|| {
                     Failure::new(
                         Exit::NotFound,
-                        format!("{} not found: {}", kind.to_lowercase(), reference.source),
+                        format!("{} not found: {}", kind.word(), reference.source),
                     )
                 })?;
             Ok(file_reference(kind, &object.id, reference))
@@ -76,39 +77,30 @@ async fn resolve(
         .collect()
 }
 
-pub(super) fn file_reference(kind: &str, id: &str, reference: &FileReference) -> Value {
+pub(super) fn file_reference(kind: FileKind, id: &str, reference: &FileReference) -> Value {
     // Docker mounts configs below the root and secrets below /run/secrets.
-    let target = match (kind, reference.target.starts_with('/')) {
-        ("Config", false) => format!("/{}", reference.target),
-        _ => reference.target.clone(),
+    let is_below_root = kind == FileKind::Config && !reference.target.starts_with('/');
+    let root = if is_below_root { "/" } else { "" };
+    let target = FileTarget {
+        name: &format!("{root}{}", reference.target),
+        uid: &reference.uid,
+        gid: &reference.gid,
+        mode: reference.mode,
     };
-    json!({
-        "File": {
-            "Name": target,
-            "UID": reference.uid,
-            "GID": reference.gid,
-            "Mode": reference.mode
-        },
-        format!("{kind}ID"): id,
-        format!("{kind}Name"): reference.source
-    })
+    kind.reference(id, &reference.source, &target)
 }
 
 /// Returns the mount target of a config or secret reference in a spec.
 pub(super) fn mounted_at(reference: &Value) -> String {
-    reference["File"]["Name"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned()
+    target_in(reference).to_owned()
 }
 
 /// Returns the name of a config or secret reference in a spec.
 pub(super) fn name_of(reference: &Value) -> String {
-    ["ConfigName", "SecretName"]
-        .iter()
-        .find_map(|key| reference[*key].as_str())
-        .unwrap_or_default()
-        .to_owned()
+    let name = FileKind::Config
+        .name_in(reference)
+        .or(FileKind::Secret.name_in(reference));
+    name.unwrap_or_default().to_owned()
 }
 
 /// Resolves network names to IDs, for comparison with those in a stored spec.
@@ -157,6 +149,7 @@ pub(super) async fn with_ids(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use swarmr_spec::parse;
 
     use super::*;
@@ -164,7 +157,7 @@ mod tests {
     #[test]
     fn references_are_written_as_docker_stores_them() {
         let reference = parse::file_reference("source=site,target=etc/site,mode=0440").unwrap();
-        let config = file_reference("Config", "abc", &reference);
+        let config = file_reference(FileKind::Config, "abc", &reference);
         assert_eq!(
             config,
             json!({
@@ -175,7 +168,7 @@ mod tests {
         );
         assert_eq!(mounted_at(&config), "/etc/site");
         assert_eq!(name_of(&config), "site");
-        let secret = file_reference("Secret", "abc", &reference);
+        let secret = file_reference(FileKind::Secret, "abc", &reference);
         assert_eq!(secret["File"]["Name"], "etc/site");
         assert_eq!(name_of(&secret), "site");
     }

@@ -20,12 +20,12 @@ pub(super) struct ImageFlags {
     with_registry_auth: bool,
 }
 
-fn when(text: &str) -> Result<ResolvePolicy, String> {
+fn when(text: &str) -> Result<ResolvePolicy, &'static str> {
     match text {
         "always" => Ok(ResolvePolicy::Always),
         "changed" => Ok(ResolvePolicy::Changed),
         "never" => Ok(ResolvePolicy::Never),
-        _ => Err("expected always, changed or never".to_owned()),
+        _ => Err("expected always, changed or never"),
     }
 }
 

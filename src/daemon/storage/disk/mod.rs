@@ -6,19 +6,20 @@
 //! data.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
 use nix::fcntl::{Flock, FlockArg};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarmr_agent::Vault as _;
 use swarmr_control::compute;
 use swarmr_net::identity::{NodeIdentity, PeerIdentity};
+use swarmr_os::file;
 use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::objects::host_network::HostAddress;
@@ -105,7 +106,7 @@ impl StateDirectory {
 
     /// Creates and locks the directory again if it was deleted or replaced.
     fn reclaim(&self) -> anyhow::Result<()> {
-        let mut lock = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lock = self.lock.lock();
         let identity =
             |file: std::io::Result<fs::Metadata>| file.map(|it| (it.dev(), it.ino())).ok();
         if identity(fs::metadata(self.root.join(LOCK))) != identity(lock.metadata()) {
@@ -116,7 +117,7 @@ impl StateDirectory {
 
     /// Returns the directory's format level.
     pub(crate) fn level(&self) -> ClusterVersion {
-        *self.level.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.level.lock()
     }
 
     /// Raises the directory's level, unless it is already as high. Existing files still have to be
@@ -126,7 +127,7 @@ impl StateDirectory {
     }
 
     fn set_level(&self, level: ClusterVersion) -> anyhow::Result<()> {
-        let mut held = self.level.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.level.lock();
         if *held != level {
             write_atomically(&self.root.join(VERSION), format!("{level}\n").as_bytes())?;
             *held = level;
@@ -146,10 +147,7 @@ impl StateDirectory {
     /// Saves the certificate, and its private key encrypted by the keyring.
     pub(crate) fn save_identity(&self, identity: &NodeIdentity) -> anyhow::Result<()> {
         compute::in_place(|| {
-            let _saving = self
-                .identity_lock
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let _saving = self.identity_lock.lock();
             let key = self.keyring.seal_private_key(&identity.key().to_pem())?;
             let saved = identity.save(&self.tls(), &key);
             saved.context("cannot save the certificate")
@@ -427,13 +425,8 @@ fn remove(path: &Path) -> anyhow::Result<()> {
 
 /// Replaces a file atomically and durably.
 pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    let what = || format!("cannot write {}", path.display());
-    let directory = path.parent().with_context(what)?;
-    let mut file = tempfile::NamedTempFile::new_in(directory).with_context(what)?;
-    file.write_all(bytes).with_context(what)?;
-    compute::in_place(|| file.as_file().sync_all()).with_context(what)?;
-    file.persist(path).with_context(what)?;
-    sync(directory)
+    let written = compute::in_place(|| file::write_atomically(path, file::PRIVATE, bytes));
+    written.with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Makes a directory's entries durable.

@@ -11,11 +11,12 @@ mod keys;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use anyhow::bail;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::{Mutex, MutexGuard};
 use swarmr_agent::Vault;
 use swarmr_raft::{Former, Seal, Sealing};
 use swarmr_spec::UnlockKey;
@@ -233,7 +234,7 @@ impl Keyring {
     }
 
     fn held(&self) -> MutexGuard<'_, KeyState> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock()
     }
 
     /// Calls `read` on the keys. Returns `None` if encryption is disabled.

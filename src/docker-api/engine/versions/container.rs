@@ -1,9 +1,9 @@
 //! Translation of the body of `POST /containers/create`.
 
 use serde_json::{Map, Value};
+use swarmr_http_server::error::ApiError;
 
 use super::Gap;
-use crate::http::error::ApiError;
 use crate::http::json_path::{at, entry, is_set, items, object, text};
 
 const MOUNTS: [&str; 2] = ["HostConfig", "Mounts"];

@@ -1,11 +1,11 @@
 //! Translation of the response of `GET /system/df`.
 
 use serde_json::{Value, json};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::Query;
 
 use super::Gap;
-use crate::http::error::ApiError;
 use crate::http::json_path::{items, object};
-use crate::http::query::Query;
 
 /// For each object type: its value in the `type` parameter, the response key of its list (before
 /// API 1.52), and the response key of its summary (from 1.52 on).

@@ -15,9 +15,8 @@ pub(crate) use self::container::{copy_mac_address_to_container, is_primary};
 pub(super) use self::request::{translate_body, translate_query};
 use serde_json::Value;
 use swarmr_api_types::uri::segments;
-
-use crate::http::error::ApiError;
-use crate::http::query::ApiVersion;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::ApiVersion;
 
 /// The API version that a client used, and the version in which its request is sent to the engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

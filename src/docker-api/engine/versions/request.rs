@@ -1,12 +1,12 @@
 //! Translation of query parameters, and of request bodies other than a container's.
 
 use serde_json::Value;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::Query;
 
 use super::{Endpoint, Gap, container};
-use crate::http::error::ApiError;
 use crate::http::filters::Filters;
 use crate::http::json_path::{at, entry, is_set};
-use crate::http::query::Query;
 
 /// Returns the query that the engine must get in place of the client's, if they differ.
 pub(in crate::engine) fn translate_query(

@@ -1,9 +1,9 @@
 //! Each change in the API's history, for a client and an engine on either side of it.
 
 use serde_json::{Value, json};
+use swarmr_http_server::query::Query;
 
 use super::*;
-use crate::http::query::Query;
 
 fn gap(client: u32, engine: u32) -> Gap {
     Gap::new(ApiVersion::new(1, client), ApiVersion::new(1, engine))

@@ -9,6 +9,10 @@ use hyper::{Method, StatusCode};
 use serde_json::Value;
 use swarmr_api_types::uri::encode;
 use swarmr_control::status::name;
+use swarmr_http_server::error::{ApiError, engine_message};
+use swarmr_http_server::query::{ApiVersion, Query};
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_http_server::{chunked, reply};
 use swarmr_protocol::status::Unavailable;
 use swarmr_spec::container::LABEL_SANDBOX;
 use swarmr_spec::{NodeId, TaskId, Timestamp};
@@ -19,11 +23,7 @@ use crate::HandlerResult;
 use crate::context::Api;
 use crate::engine::Engine;
 use crate::handlers::networks::{Catalog, Translation};
-use crate::http::error::{ApiError, engine_message};
 use crate::http::filters::Filters;
-use crate::http::query::{ApiVersion, Query};
-use crate::http::request::BufferedRequest;
-use crate::http::{chunked, reply};
 
 /// Deadline for another node to list its containers.
 const LIST_DEADLINE: Duration = Duration::from_secs(3);

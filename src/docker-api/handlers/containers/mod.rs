@@ -14,12 +14,16 @@ use http_body_util::BodyExt as _;
 use hyper::header::HeaderMap;
 use hyper::{Method, Request, Response, StatusCode};
 use serde_json::Value;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::ApiVersion;
+use swarmr_http_server::reply;
+use swarmr_http_server::upload::Upload;
 use swarmr_spec::remote::ClientRole;
 use tokio::time::timeout;
 
 use self::key_order::{KeyOrder, Ordered};
 pub(crate) use self::list::list;
-use swarmr_access::BodyCheck;
+use swarmr_api_types::route::endpoint::BodyCheck;
 use swarmr_api_types::uri::{encode, segments};
 use swarmr_control::status::name;
 use swarmr_protocol::engine::EngineRequest;
@@ -31,10 +35,6 @@ use super::networks::{self, Catalog, Translation};
 use super::volumes;
 use crate::context::Api;
 use crate::engine::{Engine, connect};
-use crate::http::error::ApiError;
-use crate::http::query::ApiVersion;
-use crate::http::reply;
-use crate::http::upload::Upload;
 use crate::{Body, HandlerResult};
 
 /// Deadline for an engine to list its containers or inspect one.

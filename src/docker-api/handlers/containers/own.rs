@@ -4,13 +4,13 @@
 use hyper::header::HeaderMap;
 use hyper::{Method, StatusCode};
 use swarmr_api_types::uri::{encode, segments};
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::NodeId;
 use swarmr_state::State;
 
 use super::location::{self, ContainerLocation};
 use super::{BEGIN_DEADLINE, RemoteTarget, Target, ambiguous, read_exec, require_up, with_object};
 use crate::context::Api;
-use crate::http::error::ApiError;
 
 /// Returns where a request goes, with the container's full ID in its path.
 pub(super) async fn target(api: &Api, path: &str) -> Result<Target, ApiError> {

@@ -1,45 +1,20 @@
 //! Event filters. Performs no I/O.
 
 use swarmr_api_types::Event;
+use swarmr_api_types::route::filters;
 use swarmr_control::events::changes::{
     ALERT, NAMESPACE, NETWORK_POLICY, OURS, SELECTOR_SERVICE, TASK,
 };
 use swarmr_control::events::hub::Interest;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::Query;
 use swarmr_spec::Timestamp;
 
-use crate::http::error::ApiError;
 use crate::http::filters::{Filters, has_label};
-use crate::http::query::Query;
-
-/// Object types. Each is also a filter key that matches IDs and names.
-const KINDS: [&str; 15] = [
-    ALERT,
-    "config",
-    "container",
-    "daemon",
-    "image",
-    NAMESPACE,
-    "network",
-    NETWORK_POLICY,
-    "node",
-    "plugin",
-    "secret",
-    SELECTOR_SERVICE,
-    "service",
-    TASK,
-    "volume",
-];
 
 /// Event types that Docker does not have. Docker's clients may not understand them, so they are
 /// sent only if requested explicitly.
 const UNKNOWN_TO_DOCKER: [&str; 5] = [ALERT, NAMESPACE, NETWORK_POLICY, SELECTOR_SERVICE, TASK];
-const OTHERS: [&str; 4] = ["event", "label", "scope", "type"];
-
-/// Returns the supported filter keys.
-pub(crate) fn filter_keys() -> Vec<&'static str> {
-    [&KINDS[..], &OTHERS[..]].concat()
-}
-
 /// A client's selection of events.
 #[derive(Debug, Clone)]
 pub(super) struct EventFilter {
@@ -50,8 +25,8 @@ pub(super) struct EventFilter {
 
 impl EventFilter {
     pub(super) fn read(query: &Query) -> Result<Self, ApiError> {
-        let allowed = filter_keys();
-        let filters = Filters::parse(query.get("filters"), &allowed)?;
+        let allowed = filters::EVENTS;
+        let filters = Filters::parse(query.get("filters"), allowed)?;
         let is_wanted = |kind: &str| {
             let mut types = filters.values("type").iter();
             filters.has(kind) || types.any(|it| it == kind) || query.loose_flag("tasks")
@@ -74,8 +49,8 @@ impl EventFilter {
                 |key: &str| key == kind || (kind == TASK && matches!(key, "service" | "node"));
             self.has_ours()
                 && self.has_kind(kind)
-                && KINDS
-                    .into_iter()
+                && filters::EVENT_TYPES
+                    .iter()
                     .all(|key| !self.filters.has(key) || applies(key))
         };
         Interest {
@@ -128,8 +103,8 @@ impl EventFilter {
                 .values("label")
                 .iter()
                 .all(|label| has_label(attributes, label))
-            && KINDS
-                .into_iter()
+            && filters::EVENT_TYPES
+                .iter()
                 .all(|kind| filters.fits(kind, |start| is_called(kind, start)))
     }
 }

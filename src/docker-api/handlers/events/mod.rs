@@ -20,17 +20,16 @@ use swarmr_api_types::event::DROPPED_HEADER;
 use swarmr_control::events::audience;
 use swarmr_control::events::hub::Reader;
 use swarmr_control::request::RequestContext;
+use swarmr_http_server::request::BufferedRequest;
 use tokio::time::{Instant, sleep_until};
 
 use self::engines::{Engines, Extent};
 use self::filter::EventFilter;
-pub(crate) use self::filter::filter_keys;
 use self::order::{Dropped, SourceMessage, ordered};
 use swarmr_api_types::Event;
 
 use crate::context::Api;
 use crate::http::instant::{instant, seconds};
-use crate::http::request::BufferedRequest;
 use crate::{Body, HandlerResult};
 
 /// Deadline for all engines to start sending their past events.

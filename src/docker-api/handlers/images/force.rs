@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 
 use hyper::header::HeaderMap;
 use swarmr_api_types::image::ResolvedImage;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::image::{ImageHolder, ImageOrigin};
 use swarmr_spec::{Digest, ServiceSpec, image};
 use swarmr_state::command::ServiceChange;
@@ -14,8 +16,6 @@ use swarmr_state::command::ServiceChange;
 use super::registry::Repository;
 use super::resolve::resolve;
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::request::BufferedRequest;
 
 /// The kind of digest that a service's image is pinned to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

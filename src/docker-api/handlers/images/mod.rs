@@ -10,6 +10,9 @@ use futures::StreamExt as _;
 use hyper::StatusCode;
 use hyper::header::HeaderName;
 use swarmr_control::daemon::NodeRequestError;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 
 pub(crate) use self::force::resolve_forced_update;
 pub(crate) use self::resolve::distribution;
@@ -22,9 +25,6 @@ use swarmr_state::{ClusterVersion, Node};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 
 /// Number of nodes that are queried concurrently.
 const AT_ONCE: usize = 32;

@@ -9,6 +9,7 @@ use hyper::header::{HeaderMap, HeaderValue};
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use swarmr_api_types::uri::encode;
+use swarmr_http_server::error::ApiError;
 use swarmr_io::credential;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
@@ -19,7 +20,6 @@ use tokio::time::timeout;
 use super::REGISTRY_AUTH;
 use crate::context::Api;
 use crate::handlers::services;
-use crate::http::error::ApiError;
 
 /// Deadline for a query whose result decides which image runs, including all logins that are tried.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(45);
@@ -145,7 +145,7 @@ impl<'a> Repository<'a> {
             .ask(Method::GET, path, headers, 2 * DEADLINE);
         match query.await? {
             (status, value) if status.is_success() => Ok(value),
-            (status, value) => Err(crate::http::error::engine_message(status, &value)),
+            (status, value) => Err(swarmr_http_server::error::engine_message(status, &value)),
         }
     }
 

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use serde_json::{Value, json};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::image::{ImageHolder, ImageOrigin, select_holder, without_superseded};
 use swarmr_spec::{Digest, NodeId, image};
 
 use super::registry::{self, Repository, is_denial};
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 
 /// Deadline for the registry's response when a local build takes precedence, so the response can
 /// only add a warning. It is short, so that a cluster without internet access does not wait for

@@ -1,40 +1,19 @@
 //! The log of one container of a task, for other front ends.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
-use swarmr_spec::Timestamp;
-use swarmr_state::Task;
-use swarmr_state::objects::container::ContainerId;
+use swarmr_http_server::logs::{ContainerLog, ContainerLogQuery, LogError};
+use swarmr_http_server::query::Query;
 
 use super::selection::{Selected, Selection};
 use super::source::{Extent, Missing, Reader, Source};
 use crate::context::Api;
 use crate::http::instant::seconds;
-use crate::http::query::Query;
-
-/// A part of one container's log.
-#[derive(Debug, Clone)]
-pub struct ContainerLogQuery {
-    pub task: Arc<Task>,
-    /// The container's name in its task.
-    pub name: String,
-    pub id: ContainerId,
-    pub since: Option<Timestamp>,
-    pub tail: Option<u64>,
-    pub follow: bool,
-}
-
-/// The entries of a log, each as its timestamp and its text. An error ends the stream.
-pub type ContainerLog = BoxStream<'static, Result<(Bytes, Bytes), String>>;
 
 /// Opens the log. Returns `None` if the container no longer exists.
 pub(crate) async fn of_container(
     api: &Api,
     query: &ContainerLogQuery,
-) -> Result<Option<ContainerLog>, String> {
+) -> Result<Option<ContainerLog>, LogError> {
     let state = api.control.local_state();
     let selection = Selection::default();
     let container = Selected {
@@ -53,8 +32,13 @@ pub(crate) async fn of_container(
         follow: query.follow,
     };
     match reader.open(&source, &extent).await {
-        Ok(entries) => Ok(Some(entries.map_ok(|it| (it.at, it.text)).boxed())),
+        Ok(entries) => Ok(Some(
+            entries
+                .map_ok(|it| (it.at, it.text))
+                .map_err(LogError)
+                .boxed(),
+        )),
         Err(Missing::Gone) => Ok(None),
-        Err(Missing::Unreadable(why)) => Err(why),
+        Err(Missing::Unreadable(why)) => Err(LogError(why)),
     }
 }

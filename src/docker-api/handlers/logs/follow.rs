@@ -8,9 +8,10 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream, SelectAll, Stream};
 use swarmr_api_types::format::escape_controls;
-use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId};
+use swarmr_http_server::logs::LogSubject;
+use swarmr_spec::{Nanos, TaskId};
+use swarmr_state::State;
 use swarmr_state::objects::container::ContainerId;
-use swarmr_state::{State, Task};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -22,35 +23,9 @@ use crate::http::instant::seconds;
 /// Retry delay for a log that was interrupted or is not readable yet.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The object whose logs are read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Subject {
-    Service(ServiceId),
-    Task(TaskId),
-    /// All tasks on a node.
-    Node(NodeId),
-}
-
-impl Subject {
-    /// Returns the subject's tasks that can have logs.
-    pub fn tasks(self, state: &State) -> Vec<Arc<Task>> {
-        let has_written = |task: &&Arc<Task>| task.status.container.is_some();
-        match self {
-            Self::Service(id) => state.tasks_of(id).filter(has_written).cloned().collect(),
-            Self::Node(id) => state.tasks_on(id).filter(has_written).cloned().collect(),
-            Self::Task(id) => state
-                .task(id)
-                .filter(has_written)
-                .cloned()
-                .into_iter()
-                .collect(),
-        }
-    }
-}
-
 /// The set of tasks whose logs are followed.
 struct Following {
-    subject: Subject,
+    subject: LogSubject,
     /// Maximum number of logs that are read concurrently.
     most: usize,
     reader: Reader,
@@ -66,7 +41,7 @@ struct Following {
 /// Streams the entries of the subject's tasks until there can be no more. Tasks beyond the first `most` are skipped
 /// until others have exited.
 pub(super) fn follow(
-    subject: Subject,
+    subject: LogSubject,
     most: usize,
     reader: Reader,
     extent: Extent,
@@ -137,9 +112,9 @@ impl Following {
             *known = existing.map(|it| it.id.clone()).collect();
         }
         self.continues = match self.subject {
-            Subject::Service(service) => state.service(service).is_some(),
-            Subject::Node(node) => state.node(node).is_some(),
-            Subject::Task(id) => state
+            LogSubject::Service(service) => state.service(service).is_some(),
+            LogSubject::Node(node) => state.node(node).is_some(),
+            LogSubject::Task(id) => state
                 .task(id)
                 .is_some_and(|task| !self.known.contains_key(&id) || selection.expects_more(task)),
         };

@@ -8,11 +8,15 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use hyper::StatusCode;
 use regex_lite::Regex;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::logs::LogSubject;
+use swarmr_http_server::query::Query;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::{Service, State};
 
 use super::entry::{Entry, Origin};
-use super::follow::{Subject, follow};
+use super::follow::follow;
 use super::merge::{Log, incomplete, merge};
 use super::retained::{self, Range, Scope};
 use super::selection::Selection;
@@ -20,10 +24,7 @@ use super::source::{Extent, Missing, Reader, Source};
 use super::{AT_ONCE, LogRequest, check_streams};
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::instant::{instant, seconds};
-use crate::http::query::Query;
-use crate::http::request::BufferedRequest;
 
 pub(crate) async fn history(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let query = &req.query;
@@ -157,7 +158,7 @@ fn follow_from(
         ..request.extent.clone()
     };
     let logs = services.iter().map(|service| {
-        let subject = Subject::Service(service.id);
+        let subject = LogSubject::Service(service.id);
         follow(subject, usize::MAX, request.reader.clone(), extent.clone()).boxed()
     });
     let control = request.reader.control.clone();

@@ -8,13 +8,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use swarmr_http_server::logs::LogSubject;
+use swarmr_http_server::logs::{LogLine, LogQuery};
+use swarmr_http_server::query::Query;
 use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::{State, Task};
 use tokio::time::{Instant, timeout_at};
 
 use super::AT_ONCE;
 use super::entry::{Entry, Origin, Style};
-use super::follow::{Subject, follow};
+use super::follow::follow;
 use super::history;
 use super::merge::{Log, merge};
 use super::retained::{self, Listing, Range, Retained, Scope};
@@ -22,7 +25,6 @@ use super::selection::{Containers, Selection};
 use super::source::{Extent, Missing, Reader, Source};
 use crate::context::Api;
 use crate::http::instant::seconds;
-use crate::http::query::Query;
 
 /// Deadline for reading the tails of all logs.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -35,47 +37,11 @@ const RETAINED_AT_ONCE: usize = 8;
 /// In a search, this many lines of each log are scanned per requested line.
 const SEARCHED: usize = 10;
 
-/// One log line, without terminal control sequences.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LogLine {
-    /// The task that the line belongs to.
-    pub task: TaskId,
-    /// For a retained log, the task's name, as in `web.1`; the task may no longer exist. For a notice
-    /// about a node, that node.
-    pub source_name: String,
-    /// The container's name if the task has several, or else empty.
-    pub container: String,
-    pub at: Timestamp,
-    pub text: String,
-    /// Whether this is a notice about missing logs instead of the task's output.
-    pub is_missing: bool,
-}
-
-/// A selection of log lines.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct LogQuery {
-    pub whose: Vec<Subject>,
-    /// The services and stacks whose retained logs are read too. They may have been removed.
-    pub names: Vec<String>,
-    /// Only the tasks of this revision of their service.
-    pub revision: Option<u64>,
-    /// Only the containers of this name. Empty for all.
-    pub container: String,
-    /// Selects the containers that the last restart in place replaced.
-    pub previous: bool,
-    /// Text that lines must contain, ignoring case.
-    pub text: String,
-    /// Maximum total number of lines.
-    pub most: usize,
-}
-
-impl LogQuery {
-    fn scope(&self) -> Scope {
-        Scope {
-            services: self.names.clone(),
-            stacks: self.names.clone(),
-            revision: self.revision,
-        }
+fn scope(query: &LogQuery) -> Scope {
+    Scope {
+        services: query.names.clone(),
+        stacks: query.names.clone(),
+        revision: query.revision,
     }
 }
 
@@ -91,7 +57,7 @@ pub(crate) async fn last_lines(api: &Api, want: &LogQuery) -> Vec<LogLine> {
     };
     let mut listing = Listing::default();
     if !want.previous {
-        listing = retained::list(api, &want.scope(), &search.reader.selection.containers).await;
+        listing = retained::list(api, &scope(want), &search.reader.selection.containers).await;
     }
     let retained: BTreeSet<String> = listing
         .logs
@@ -140,11 +106,14 @@ pub(crate) fn follow_lines(
     let control = api.control.clone();
     let text = want.text.to_lowercase();
     let written = stream::select_all(logs.collect::<Vec<_>>());
-    let scope = want.scope();
+    let scope = scope(want);
     let lines = written.filter_map(move |written| {
         let is_wanted = scope.has_revision_of(&control.local_state(), &written.source.task);
-        let line = line(written.source.task.id, &written.entry, control.now()).of(&written.source);
-        std::future::ready((is_wanted && line.has(&text)).then_some(line))
+        let line = labelled(
+            line(written.source.task.id, &written.entry, control.now()),
+            &written.source,
+        );
+        std::future::ready((is_wanted && contains(&line, &text)).then_some(line))
     });
     lines.boxed()
 }
@@ -156,7 +125,7 @@ pub(crate) async fn all_lines(api: &Api, want: &LogQuery) -> BoxStream<'static, 
         api,
         &reader,
         sources(api, want),
-        &want.scope(),
+        &scope(want),
         Range::default(),
     )
     .await;
@@ -188,7 +157,7 @@ fn sources(api: &Api, want: &LogQuery) -> Vec<Source> {
     let state = api.local_state();
     let tasks = newest(&state, &want.whose).into_iter();
     let selection = selection(want);
-    let scope = want.scope();
+    let scope = scope(want);
     tasks
         .filter(|task| scope.has_revision_of(&state, task))
         .flat_map(|task| Source::of_task(&state, &task, &selection))
@@ -196,7 +165,7 @@ fn sources(api: &Api, want: &LogQuery) -> Vec<Source> {
 }
 
 /// Returns the subjects' newest tasks, without duplicates, up to the limit.
-fn newest(state: &State, whose: &[Subject]) -> Vec<Arc<Task>> {
+fn newest(state: &State, whose: &[LogSubject]) -> Vec<Arc<Task>> {
     let tasks = whose.iter().flat_map(|subject| subject.tasks(state));
     let tasks: BTreeMap<TaskId, Arc<Task>> = tasks.map(|task| (task.id, task)).collect();
     let mut tasks: Vec<Arc<Task>> = tasks.into_values().collect();
@@ -206,11 +175,11 @@ fn newest(state: &State, whose: &[Subject]) -> Vec<Arc<Task>> {
 }
 
 /// Returns the subjects to follow. If they have too many tasks, only the newest are followed.
-fn followed(state: &State, whose: &[Subject]) -> Vec<Subject> {
+fn followed(state: &State, whose: &[LogSubject]) -> Vec<LogSubject> {
     let tasks = whose.iter().map(|subject| subject.tasks(state).len());
     if tasks.sum::<usize>() > MAX_TASKS {
         let newest = newest(state, whose).into_iter();
-        newest.map(|task| Subject::Task(task.id)).collect()
+        newest.map(|task| LogSubject::Task(task.id)).collect()
     } else {
         whose.to_vec()
     }
@@ -277,7 +246,7 @@ impl Search {
             };
             let line = line(owner.task, &entry, before);
             before = line.at;
-            if line.has(&self.text) {
+            if contains(&line, &self.text) {
                 lines.push_back(LogLine {
                     source_name: owner.task_name.clone(),
                     container: owner.container_name.clone(),
@@ -342,11 +311,11 @@ impl Search {
             let mut before = Timestamp(0);
             while let Some(entry) = entries.next().await {
                 let line = match entry {
-                    Ok(entry) => line(task, &entry, before).of(&source),
+                    Ok(entry) => labelled(line(task, &entry, before), &source),
                     Err(why) => missing(&why),
                 };
                 before = line.at;
-                if line.has(&self.text) {
+                if contains(&line, &self.text) {
                     lines.push_back(line);
                 }
                 if lines.len() > self.most {
@@ -374,18 +343,16 @@ fn line(task: TaskId, entry: &Entry, before: Timestamp) -> LogLine {
     }
 }
 
-impl LogLine {
-    fn of(self, source: &Source) -> Self {
-        Self {
-            container: source.label.clone(),
-            ..self
-        }
+fn labelled(line: LogLine, source: &Source) -> LogLine {
+    LogLine {
+        container: source.label.clone(),
+        ..line
     }
+}
 
-    /// Returns whether the line contains `text`, which must be in lower case.
-    fn has(&self, text: &str) -> bool {
-        text.is_empty() || self.is_missing || self.text.to_lowercase().contains(text)
-    }
+/// Returns whether a line contains `text`, which must be in lower case.
+fn contains(line: &LogLine, text: &str) -> bool {
+    text.is_empty() || line.is_missing || line.text.to_lowercase().contains(text)
 }
 
 /// Strips ANSI escape sequences and control characters.
@@ -436,6 +403,8 @@ mod tests {
         let read = |at| line(task, &entry(at), Timestamp(7));
         assert_eq!(read("1970-01-01T00:00:01Z").at, Timestamp(1_000_000_000));
         assert_eq!(read("").at, Timestamp(7));
-        assert!(read("").has("hell") && read("").has("") && !read("").has("bye"));
+        assert!(
+            contains(&read(""), "hell") && contains(&read(""), "") && !contains(&read(""), "bye")
+        );
     }
 }

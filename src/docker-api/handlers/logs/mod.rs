@@ -18,22 +18,20 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::{ApiVersion, Query};
+use swarmr_http_server::request::BufferedRequest;
 
 pub(crate) use self::container::of_container;
-pub use self::container::{ContainerLog, ContainerLogQuery};
 use self::entry::Style;
-pub use self::follow::Subject;
 pub(crate) use self::history::history;
-pub use self::lines::{LogLine, LogQuery};
 pub(crate) use self::lines::{all_lines, follow_lines, last_lines};
 use self::merge::Log;
 use self::selection::{Containers, Selection, spec_of};
 use self::source::{Extent, Missing, Reader, Source};
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::query::{ApiVersion, Query};
-use crate::http::request::BufferedRequest;
 use crate::{Body, HandlerResult};
+use swarmr_http_server::logs::LogSubject;
 
 /// Number of logs that are opened concurrently.
 const AT_ONCE: usize = 64;
@@ -56,7 +54,7 @@ pub(crate) async fn of_service(api: &Api, req: &BufferedRequest, name: &str) -> 
     }
     let request = LogRequest::read(api, req, sources, selection);
     if request.extent.follow {
-        return Ok(request.follow(api, Subject::Service(service.id)));
+        return Ok(request.follow(api, LogSubject::Service(service.id)));
     }
     let (logs, missing) = request.open().await;
     let missing = missing.into_iter().filter_map(|(name, why)| match why {
@@ -88,7 +86,7 @@ pub(crate) async fn of_task(api: &Api, req: &BufferedRequest, name: &str) -> Han
     }
     let request = LogRequest::read(api, req, sources, selection);
     if request.extent.follow {
-        return Ok(request.follow(api, Subject::Task(task.id)));
+        return Ok(request.follow(api, LogSubject::Task(task.id)));
     }
     let (logs, mut missing) = request.open().await;
     // The logs of the other containers remain if that of an init container was removed.
@@ -185,7 +183,7 @@ impl LogRequest {
         }
     }
 
-    fn follow(&self, api: &Api, subject: Subject) -> Response<Body> {
+    fn follow(&self, api: &Api, subject: LogSubject) -> Response<Body> {
         let reader = self.reader.clone();
         let extent = self.extent.clone();
         let style = self.style;

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::Query;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::ContainerRole;
 use swarmr_state::objects::container::ContainerId;
 use swarmr_state::objects::task::{ContainerPhase, ContainerReport};
 use swarmr_state::{State, Task};
-
-use crate::http::error::ApiError;
-use crate::http::query::Query;
 
 /// The containers of each task whose logs are read.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -12,6 +12,11 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use swarmr_http_server::connections::{Connections, Owner, Slot, limits};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::Query;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::ACCEPT_PAUSE;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -19,11 +24,6 @@ use tokio_util::task::TaskTracker;
 
 use crate::Body;
 use crate::context::Api;
-use crate::http::connections::{Connections, Owner, Slot, limits};
-use crate::http::error::ApiError;
-use crate::http::query::Query;
-use crate::http::reply;
-use crate::http::request::ACCEPT_PAUSE;
 
 /// Idle timeout. Prometheus keeps its connection open between scrapes.
 const IDLE: Duration = Duration::from_secs(300);

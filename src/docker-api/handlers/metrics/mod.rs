@@ -11,14 +11,14 @@ use hyper::Response;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use swarmr_control::compute;
 use swarmr_control::metrics::{cluster, node, routes};
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 
 pub(crate) use self::listen::follow;
 use swarmr_control::status::status_report;
 use swarmr_metrics::Page;
 
 use crate::context::Api;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 use crate::{Body, HandlerResult};
 
 pub(crate) async fn answer(api: &Api, req: &BufferedRequest) -> HandlerResult {

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmr_api_types as wire;
+use swarmr_http_server::error::ApiError;
 use swarmr_protocol::status::Unavailable;
 use swarmr_spec::{NetworkId, NodeId};
 use swarmr_state::assignment::Assignment;
 use swarmr_state::{AnyNetwork, ClusterVersion, FindError, State};
 
 use crate::context::Api;
-use crate::http::error::ApiError;
 
 /// Returns the networks that have a [`State::network_user`], in one pass over the services and
 /// tasks.

@@ -8,6 +8,8 @@ use serde_json::Value;
 use swarmr_access::Denied;
 use swarmr_api_types as wire;
 use swarmr_api_types::uri::encode;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::engine_network::local_network_id;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::AnyNetwork;
@@ -15,8 +17,6 @@ use swarmr_state::AnyNetwork;
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::engine::versions::complete_network;
-use crate::http::error::ApiError;
-use crate::http::request::BufferedRequest;
 
 pub(super) const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
 /// The label that marks an engine network as the local implementation of a cluster overlay.

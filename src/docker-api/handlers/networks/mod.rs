@@ -10,12 +10,16 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use swarmr_api_types::format::escape_controls;
+use swarmr_api_types::route::filters;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_http_server::{chunked, reply};
 use tokio::time::timeout;
 
 pub(crate) use self::attach::{connect, create_container, register_started};
 pub(crate) use self::catalog::Catalog;
 use self::engine::{engine_networks, instance, pass_to_engine, require_admin};
-pub(crate) use self::prune::{PRUNE_FILTERS, Pruned, prune, pruned};
+pub(crate) use self::prune::{prune, pruned};
 pub(crate) use self::translate::Translation;
 use swarmr_api_types as wire;
 use swarmr_api_types::{ErrorCode, NetworkCreate, NetworkCreated};
@@ -26,14 +30,9 @@ use swarmr_spec::validate::network_warnings;
 use swarmr_state::{AnyNetwork, Op, State};
 
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::BufferedRequest;
-use crate::http::{chunked, lenient, reply};
+use crate::http::lenient;
 use crate::{HandlerResult, admit};
-
-pub(crate) const FILTERS: [&str; 7] =
-    ["dangling", "driver", "id", "label", "name", "scope", "type"];
 
 /// How long the removal of a network waits for the tasks on it to stop: twice the default grace
 /// period.
@@ -42,7 +41,7 @@ const TASKS_STOP_WITHIN: Duration = Duration::from_secs(20);
 const REPORT_WITHIN: Duration = Duration::from_secs(3);
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+    let filters = Filters::parse(req.query.get("filters"), filters::NETWORKS)?;
     filters.check_words("type", &["custom", "builtin"])?;
     let dangling = filters.flag("dangling")?;
     let catalog = Catalog::read(api).await;

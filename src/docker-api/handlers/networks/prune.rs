@@ -2,11 +2,14 @@
 
 use hyper::Method;
 use hyper::header::HeaderMap;
-use schemars::JsonSchema;
-use serde::Serialize;
 use swarmr_api_types as wire;
+use swarmr_api_types::network::Pruned;
+use swarmr_api_types::route::filters;
 use swarmr_api_types::uri::encode;
 use swarmr_control::compute;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::namespace::DEFAULT;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{OperationId, Timestamp};
@@ -16,23 +19,12 @@ use super::catalog::in_use;
 use super::engine::{ENGINE_DEADLINE, engine_networks};
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::filters::{Filters, has_label};
 use crate::http::instant::instant;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
-
-pub(crate) const PRUNE_FILTERS: [&str; 4] = ["label", "label!", "namespace", "until"];
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Pruned {
-    networks_deleted: Vec<String>,
-}
 
 /// Removes unused networks: first the cluster's, then the engine's own.
 pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(req.query.get("filters"), &PRUNE_FILTERS)?;
+    let filters = Filters::parse(req.query.get("filters"), filters::NETWORK_PRUNE)?;
     let until = match filters.values("until") {
         [] => None,
         [text, ..] => Some(instant(text, api.control.now())?),
@@ -102,7 +94,9 @@ async fn prune_engine(
             (status, _) if status.is_success() => removed.push(network.name),
             // The network has come into use, or another request has removed it.
             (status, _) if status.is_client_error() => {}
-            (status, value) => return Err(crate::http::error::engine_message(status, &value)),
+            (status, value) => {
+                return Err(swarmr_http_server::error::engine_message(status, &value));
+            }
         }
     }
     Ok(removed)

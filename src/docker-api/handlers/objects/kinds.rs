@@ -2,6 +2,7 @@
 
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::{namespace, network_policy, selector};
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::namespace::{NamespaceSpec, QuotaResource};
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::selector::{LabelSelector, SelectorServiceSpec};
@@ -12,7 +13,6 @@ use swarmr_spec::validate::{
 use swarmr_state::{AnyNetwork, Op, State, Task};
 
 use super::ObjectSpec;
-use crate::http::error::ApiError;
 
 impl ObjectSpec for NamespaceSpec {
     const KIND: ObjectKind = ObjectKind::Namespace;

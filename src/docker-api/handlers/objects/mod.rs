@@ -6,8 +6,12 @@ use hyper::StatusCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarmr_api_types::Created;
+use swarmr_api_types::route::filters;
 use swarmr_api_types::route::object::{ObjectAction, ObjectKind};
 use swarmr_control::compute;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::namespace::NamespaceSpec;
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::selector::SelectorServiceSpec;
@@ -17,12 +21,8 @@ use swarmr_state::{Op, State};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::BufferedRequest;
-use crate::http::{lenient, reply};
-
-pub(crate) const FILTERS: [&str; 2] = ["label", "name"];
+use crate::http::lenient;
 
 /// The spec of an object that is addressed by its name.
 trait ObjectSpec: DeserializeOwned + Send + Sync {
@@ -69,7 +69,7 @@ async fn perform<S: ObjectSpec>(
 ) -> HandlerResult {
     match action {
         ObjectAction::List => {
-            let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+            let filters = Filters::parse(req.query.get("filters"), filters::OBJECTS)?;
             let state = api.read().await?;
             let fits = |spec: &S| {
                 filters.fits_part("name", spec.name())

@@ -1,25 +1,23 @@
 //! `/swarmr/v1/routes`: the HTTP routes with their backends, certificates and traffic.
 
-mod list;
-
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;
 use swarmr_api_types::http_route::{CertificateRenewal, RouteCa, RouteInfo, Traffic};
 use swarmr_control::compute;
+use swarmr_control::routes::list_routes;
 use swarmr_control::status::name;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::load::Loads;
 use swarmr_spec::{NodeId, ServiceId};
 use swarmr_state::Op;
 use swarmr_state::State;
 use swarmr_state::objects::routing::{CertificateChange, Renewal, RenewalReason};
 
-pub use self::list::list_routes;
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 
 /// Maximum number of node problems that are listed, because every route repeats them.
 const MAX_NODE_PROBLEMS: usize = 20;

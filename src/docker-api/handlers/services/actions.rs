@@ -3,15 +3,15 @@
 use hyper::StatusCode;
 use swarmr_api_types as wire;
 use swarmr_api_types::route::service_action::Verb;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::Query;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_state::command::ServiceAction;
 use swarmr_state::{Op, Service, State};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::query::Query;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 
 pub(crate) async fn steer(
     api: &Api,

@@ -17,9 +17,13 @@ use futures::FutureExt as _;
 use hyper::header::HeaderMap;
 use hyper::{Method, StatusCode};
 use swarmr_api_types as wire;
+use swarmr_api_types::route::filters;
 use swarmr_api_types::uri::encode;
 use swarmr_api_types::{Created, RunStarted, ServiceUpdated};
 use swarmr_control::{admission, compute};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_http_server::{chunked, reply};
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Mode, RequestId, ServiceId, ServiceSpec, image};
@@ -30,19 +34,17 @@ use swarmr_state::{FindError, Op, RegistryAuth, Rejected, Service, State};
 pub(crate) use self::planning::{explain, explanation, plan};
 use super::images::{REGISTRY_AUTH, resolve_forced_update};
 use super::volumes;
+use crate::admit::AdmittedService;
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::BufferedRequest;
-use crate::http::{chunked, lenient, reply};
+use crate::http::lenient;
 use crate::{HandlerResult, admit};
 
-pub(crate) const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
 /// Deadline for the local engine to look up a network's name.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+    let filters = Filters::parse(req.query.get("filters"), filters::SERVICES)?;
     let with_status = req.query.strict_flag("status")?;
     let state = api.read().await?;
     let services = state.services().cloned().collect();
@@ -56,14 +58,19 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
 }
 
 pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let (id, spec) = new_service(api, req).await?;
+    let AdmittedService { spec, mut warnings } = new_service(api, req).await?;
+    let id = ServiceId::from_bits(api.control.fresh_id());
     let login = login(&req.headers, &spec.task_template.container_spec.image);
     let state = api.local_state();
-    let mut warnings = mistakes(&state, req, &spec)?;
+    warnings.extend(mistakes(&state, &spec));
     warnings.extend(volumes::warnings(&state, id, &spec));
     warnings.extend(image_warnings(api, &spec));
     let missing = mounts::missing(api, &spec);
-    let created = api.propose(Op::CreateService { id, spec, login });
+    let created = api.propose(Op::CreateService {
+        id,
+        spec: Box::new(spec),
+        login,
+    });
     // Only a caller who is allowed to mount a path may learn whether it exists.
     warnings.extend(tokio::try_join!(created, missing.map(Ok))?.1);
     let created = Created {
@@ -73,16 +80,13 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     reply::json(StatusCode::CREATED, &created)
 }
 
-async fn new_service(
-    api: &Api,
-    req: &BufferedRequest,
-) -> Result<(ServiceId, Box<ServiceSpec>), ApiError> {
+async fn new_service(api: &Api, req: &BufferedRequest) -> Result<AdmittedService, ApiError> {
     let mut body = lenient::parse(&req.body)?;
     let state = api.control.local_state();
     admit::with_name(&mut body, || {
         namespace::generated_name(&api.caller, &state, api.control.fresh_id())
     })?;
-    let mut spec = admit::service(body, None)?;
+    let AdmittedService { mut spec, warnings } = admit::service(body, None)?;
     if state.has_namespaces() {
         // A change of the namespace that another manager has just acknowledged must apply.
         admission::namespaces::apply_defaults(&mut spec, &*api.read().await?)?;
@@ -91,8 +95,7 @@ async fn new_service(
     docker_stack::adjust_new(&req.headers, &mut spec);
     resolve_networks(api, &mut spec).await?;
     admission::ports::check_reserved(&spec, &api.control.local_state())?;
-    let id = ServiceId::from_bits(api.control.fresh_id());
-    Ok((id, Box::new(spec)))
+    Ok(AdmittedService { spec, warnings })
 }
 
 pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
@@ -143,7 +146,7 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
             warnings: notice.map(|it| vec![it]),
         });
     }
-    let mut change = change(api, req, &service).await?;
+    let (mut change, request_warnings) = change(api, req, &service).await?;
     let mut warnings = resolve_forced_update(api, req, &service.spec, &mut change).await?;
     if let ServiceChange::Spec(spec) = &mut change {
         docker_stack::adjust_update(&req.headers, &service.spec, spec);
@@ -158,7 +161,8 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     warnings.extend(volumes::warnings(&state, service.id, next));
     warnings.extend(image_warnings(api, next));
     if matches!(change, ServiceChange::Spec(_)) {
-        warnings.extend(mistakes(&state, req, next)?);
+        warnings.extend(request_warnings);
+        warnings.extend(mistakes(&state, next));
         warnings.extend(admission::autoscale::replica_notice(
             &service, next, version,
         ));
@@ -185,14 +189,9 @@ fn image_warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
     images.flat_map(|it| api.image_warnings.take(it)).collect()
 }
 
-/// Returns warnings about probable mistakes in a request. `spec` is the request's body after
-/// admission.
-fn mistakes(
-    state: &State,
-    req: &BufferedRequest,
-    spec: &ServiceSpec,
-) -> Result<Vec<String>, ApiError> {
-    let mut warnings = admit::service_warnings(&req.body)?;
+/// Returns warnings about the objects that a spec refers to.
+fn mistakes(state: &State, spec: &ServiceSpec) -> Vec<String> {
+    let mut warnings = Vec::new();
     for reference in swarmr_control::status::missing_references(state, spec) {
         warnings.push(format!(
             "{reference} does not exist yet: the service's tasks wait until it is created"
@@ -215,25 +214,26 @@ fn mistakes(
             ));
         }
     }
-    Ok(warnings)
+    warnings
 }
 
-/// Decodes the requested change: a new spec or a rollback.
+/// Decodes the requested change, a new spec or a rollback, and returns it with the warnings about the body.
 async fn change(
     api: &Api,
     req: &BufferedRequest,
     service: &Service,
-) -> Result<ServiceChange, ApiError> {
+) -> Result<(ServiceChange, Vec<String>), ApiError> {
     match req.query.get("rollback").unwrap_or_default() {
         "" | "none" => {}
-        "previous" => return Ok(ServiceChange::RollBack),
+        "previous" => return Ok((ServiceChange::RollBack, Vec::new())),
         other => {
             return Err(ApiError::bad_request(format!(
                 "invalid rollback option: got {other:?}, expected previous"
             )));
         }
     }
-    let mut spec = admit::service(lenient::parse(&req.body)?, Some(&service.spec))?;
+    let AdmittedService { mut spec, warnings } =
+        admit::service(lenient::parse(&req.body)?, Some(&service.spec))?;
     resolve_networks(api, &mut spec).await?;
     admission::ports::check_reserved(&spec, &api.control.local_state())?;
     // A client that knows only Docker's fields drops swarmr's extensions, so keep the stored ones.
@@ -244,7 +244,7 @@ async fn change(
     }
     admission::autoscale::scale_changed(&mut spec, service, knows_ours)?;
     admission::namespaces::apply_defaults(&mut spec, &api.local_state())?;
-    Ok(ServiceChange::Spec(spec))
+    Ok((ServiceChange::Spec(spec), warnings))
 }
 
 pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {

@@ -1,12 +1,12 @@
 //! The namespace of a service that is created without a name.
 
 use swarmr_control::request::caller::Caller;
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::namespace::{DEFAULT, qualify};
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::State;
 
 use super::names;
-use crate::http::error::ApiError;
 
 /// Generates the name of an unnamed service, in the only namespace that the caller can write to.
 pub(super) fn generated_name(

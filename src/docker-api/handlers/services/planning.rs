@@ -8,6 +8,10 @@ use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_api_types::route::service_action::Verb;
 use swarmr_control::compute;
 use swarmr_control::request::RequestContext;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_spec::ServiceId;
 use swarmr_state::command::ServiceChange;
 use swarmr_state::{Op, Service, State};
 
@@ -16,9 +20,6 @@ use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::images::resolve_forced_update;
 use crate::handlers::volumes;
-use crate::http::error::ApiError;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 
 /// Explains why a service's tasks are pending.
 pub(crate) async fn explain(api: &Api, name: &str) -> HandlerResult {
@@ -49,9 +50,13 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
     let whole = api.read_unrestricted().await?;
     let state = api.restrict(Arc::clone(&whole));
     let mut image_warnings = Vec::new();
+    let mut of_spec = Vec::new();
     let (id, name, missing, op) = match name {
         None => {
-            let (id, spec) = new_service(api, req).await?;
+            let admitted = new_service(api, req).await?;
+            of_spec = admitted.warnings;
+            let spec = Box::new(admitted.spec);
+            let id = ServiceId::from_bits(api.control.fresh_id());
             let name = spec.name.clone();
             let missing = mounts::missing(api, &spec);
             let login = None;
@@ -70,7 +75,8 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
                     (mounts::missing(api, &service.spec), op)
                 }
                 None => {
-                    let mut change = change(api, req, &service).await?;
+                    let (mut change, warnings) = change(api, req, &service).await?;
+                    of_spec = warnings;
                     image_warnings =
                         resolve_forced_update(api, req, &service.spec, &mut change).await?;
                     let missing = mounts::missing(api, spec_after(&service, &change));
@@ -97,9 +103,8 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
         },
         _ => None,
     };
-    let mut of_spec = Vec::new();
     if let Some(spec) = written {
-        of_spec = mistakes(&state, req, spec)?;
+        of_spec.extend(mistakes(&state, spec));
         of_spec.extend(volumes::warnings(&state, id, spec));
     }
     let rehearsal = compute::dry_run(|| api.control.rehearse(&whole, op, (id, &name))).await;

@@ -3,13 +3,13 @@
 
 use serde_json::Value;
 use swarmr_control::admission::service::normalise;
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::nullable::is_trivial;
 use swarmr_spec::{ServiceSpec, image};
 use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::{Op, Service, State};
 
 use crate::admit;
-use crate::http::error::ApiError;
 use crate::http::lenient;
 
 /// The fields that some of Docker's clients drop from a spec that they send back.
@@ -72,7 +72,7 @@ pub(super) fn update(
 fn decode(body: &[u8]) -> Result<(ServiceSpec, Option<Value>), ApiError> {
     let mut value: Value = serde_json::from_slice(body).or_else(|_| lenient::parse(body))?;
     let extension = value.as_object_mut().and_then(|it| it.remove("Swarmr"));
-    let (spec, _) = admit::decode_service(lenient::parse(value.to_string().as_bytes())?)?;
+    let spec = admit::decode_service(lenient::parse(value.to_string().as_bytes())?)?;
     Ok((spec, extension.filter(|it| !it.is_null())))
 }
 

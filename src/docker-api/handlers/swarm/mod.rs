@@ -7,6 +7,9 @@ use hyper::StatusCode;
 use swarmr_api_types as wire;
 use swarmr_api_types::cluster;
 use swarmr_control::daemon::LifecycleError;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::status::{LocalNodeState, Unavailable};
 use swarmr_spec::UnlockKey;
 use swarmr_spec::remote::ClientRole;
@@ -16,9 +19,7 @@ use swarmr_state::objects::rotation::RootChange;
 
 use self::root::RotationRequest;
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::request::BufferedRequest;
-use crate::http::{lenient, reply};
+use crate::http::lenient;
 use crate::{HandlerResult, admit};
 
 pub(crate) async fn inspect(api: &Api) -> HandlerResult {

@@ -2,13 +2,13 @@
 
 use serde_json::Value;
 use swarmr_control::daemon::InitRequest;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
 use swarmr_protocol::status::Unavailable;
 use swarmr_spec::{Availability, ClusterSpec, NodeId, UnlockKey};
 use swarmr_state::Op;
 
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::reply;
 use crate::{HandlerResult, admit};
 
 pub(crate) async fn force_new_cluster(api: &Api, request: InitRequest) -> HandlerResult {

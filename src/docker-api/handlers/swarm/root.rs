@@ -5,14 +5,13 @@ use std::time::SystemTime;
 
 use hyper::StatusCode;
 use serde_json::Value;
+use swarmr_http_server::error::ApiError;
 use swarmr_net::identity::Ca;
 use swarmr_net::in_words;
 use swarmr_spec::ClusterSpec;
 use swarmr_state::Cluster;
 use swarmr_state::objects::cluster::Authority;
 use swarmr_state::objects::rotation::{NextRoot, RootChange};
-
-use crate::http::error::ApiError;
 
 /// A requested root change: the fields of `CAConfig` that are not stored, and the request's flags.
 #[derive(Default)]

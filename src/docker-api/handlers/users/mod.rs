@@ -1,14 +1,13 @@
 //! Creates, lists, updates and removes the users of the web UI.
 
-pub(crate) mod password;
-
 use hyper::StatusCode;
 use swarmr_api_types::user::render;
+use swarmr_http_server::password;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_state::Op;
 
 use crate::context::Api;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 use crate::{HandlerResult, admit};
 
 pub(crate) async fn list(api: &Api) -> HandlerResult {

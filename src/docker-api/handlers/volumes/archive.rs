@@ -14,6 +14,10 @@ use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use swarmr_api_types::volume_archive::{ARCHIVE_TYPE, VolumeRestored, WARNING_HEADER};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::Query;
+use swarmr_http_server::reply;
+use swarmr_http_server::upload::Upload;
 use swarmr_io::framing;
 use swarmr_io::pipe::Pipe;
 use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, ArchiveError, ArchiveMessage, Quiesce};
@@ -30,10 +34,6 @@ use tokio::time::{sleep, timeout};
 use super::deletion::change;
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::query::Query;
-use crate::http::reply;
-use crate::http::upload::Upload;
 
 /// Deadline for the tasks that use the volume to stop, including their grace period.
 const STOP_WITHIN: Duration = Duration::from_secs(300);

@@ -1,25 +1,19 @@
 //! Removing volumes, and undeleting or purging the data that their nodes keep afterwards.
 
-use std::time::Duration;
-
 use hyper::StatusCode;
 use swarmr_api_types::volume::render_deleted;
-use swarmr_control::request::RequestContext;
+use swarmr_control::volumes::{refused, remove_copies, wait_for_report, wait_until_unlisted};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::volume::DeletionRequest;
 use swarmr_spec::NodeId;
 use swarmr_state::objects::volume::{CopyRecord, DeletedVolume, DeletionReason, VolumeAction};
-use swarmr_state::{ClusterVersion, Op, Rejected, State};
-use tokio::time::timeout;
+use swarmr_state::{Op, Rejected, State};
 
 use super::node;
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
-
-/// How long a request waits for a node's new list of volumes to be replicated.
-const REPORTED_WITHIN: Duration = Duration::from_secs(10);
 
 pub(crate) async fn list(api: &Api) -> HandlerResult {
     reply::ok(&render_deleted(&*api.read().await?))
@@ -51,70 +45,6 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
         purge_all(api, &state, name, &earlier).await?;
     }
     reply::empty(StatusCode::NO_CONTENT)
-}
-
-/// Has the nodes delete their copies of a volume whose removal has been committed.
-pub async fn delete_copies(
-    api: &RequestContext,
-    state: &State,
-    name: &str,
-    only: Option<NodeId>,
-) -> Result<(), Rejected> {
-    remove_copies(api, state, name, only, false).await
-}
-
-async fn remove_copies(
-    api: &RequestContext,
-    state: &State,
-    name: &str,
-    only: Option<NodeId>,
-    purges: bool,
-) -> Result<(), Rejected> {
-    let copies = state
-        .volume_copies(name)
-        .filter(|id| only.is_none_or(|only| only == *id));
-    let nodes: Vec<_> = copies.filter_map(|id| state.node(id)).cloned().collect();
-    let mut removed = Vec::new();
-    let mut errors = Vec::new();
-    for node in nodes {
-        let result = if !node.responds() {
-            Err("the node does not respond".to_owned())
-        } else if purges && node.description.level() >= ClusterVersion::FOURTH {
-            let request = DeletionRequest::RemoveNow {
-                name: name.to_owned(),
-            };
-            api.control.volume_deletion(node.id, request).await
-        } else {
-            api.control.remove_volume(node.id, name).await
-        };
-        match result {
-            Ok(()) => removed.push(node.id),
-            Err(error) => errors.push(format!("node {}: {error}", node.description.hostname)),
-        }
-    }
-    wait_until_unlisted(api, name, &removed).await;
-    if errors.is_empty() {
-        return Ok(());
-    }
-    Err(refused(
-        name,
-        format!("cannot remove it from {}", errors.join("; ")),
-    ))
-}
-
-/// Waits until the state no longer lists removed copies, so that a service which is created right
-/// afterwards is not bound to one of them. The nodes have confirmed the removal, so a timeout is no error.
-async fn wait_until_unlisted(api: &RequestContext, name: &str, nodes: &[NodeId]) {
-    wait_for_report(api, |state| {
-        !state.volume_copies(name).any(|it| nodes.contains(&it))
-    })
-    .await;
-}
-
-async fn wait_for_report(api: &RequestContext, is_reported: impl Fn(&State) -> bool) {
-    let mut states = api.control.watch_state();
-    let reported = async { drop(states.wait_for(|state| is_reported(state)).await) };
-    let _ = timeout(REPORTED_WITHIN, reported).await;
 }
 
 /// Handles Docker's request to remove a volume of this node. Returns whether that is done. If not, the
@@ -167,7 +97,7 @@ pub(super) async fn clear_move_target(
             change(name, VolumeAction::Remove { node: Some(target) }),
         )
         .await?;
-        delete_copies(api, state, name, Some(target)).await?;
+        remove_copies(api, state, name, Some(target), false).await?;
     }
     Ok(())
 }
@@ -292,11 +222,6 @@ async fn propose_again(api: &Api, op: Op) -> Result<(), ApiError> {
 pub(super) fn change(name: &str, action: VolumeAction) -> Op {
     let name = name.to_owned();
     Op::ChangeVolume { name, action }
-}
-
-fn refused(name: &str, problem: String) -> Rejected {
-    let name = name.to_owned();
-    Rejected::Volume { name, problem }
 }
 
 fn not_retained(name: &str) -> ApiError {

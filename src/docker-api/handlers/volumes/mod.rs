@@ -10,9 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::StreamExt as _;
 use hyper::StatusCode;
 use swarmr_api_types::image::NodeError;
+use swarmr_api_types::route::filters;
 use swarmr_api_types::route::volume_action::Verb;
 use swarmr_api_types::volume::{Volume, VolumeList, render, render_all};
 use swarmr_control::compute;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::NodeId;
 use swarmr_state::objects::rejected::Kind;
 use swarmr_state::objects::volume::VolumeAction;
@@ -20,21 +24,17 @@ use swarmr_state::{Op, Rejected, State};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 
 pub(crate) use prune::{ANONYMOUS_ONLY_SINCE, prune};
 pub(crate) use warnings::warnings;
 
-pub(crate) const FILTERS: [&str; 4] = ["driver", "name", "node", "service"];
 const NAME_BYTES_MAX: usize = 255;
 /// Nodes that are queried concurrently.
 const CONCURRENCY: usize = 32;
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+    let filters = Filters::parse(req.query.get("filters"), filters::VOLUMES)?;
     let state = api.read().await?;
     let render = || {
         let names = state.volume_names().into_iter();

@@ -8,15 +8,15 @@ use hyper::Method;
 use hyper::header::HeaderMap;
 use serde_json::{Value, json};
 use swarmr_api_types::uri::encode;
+use swarmr_http_server::query::ApiVersion;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::service::Labels;
 
 use super::deletion::remove_local;
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::filters::{Filters, has_label};
-use crate::http::query::ApiVersion;
-use crate::http::reply;
-use crate::http::request::BufferedRequest;
 
 pub(crate) const ANONYMOUS_ONLY_SINCE: ApiVersion = ApiVersion::new(1, 42);
 /// Deadline for deleting one volume. It is long because the engine walks every file.
@@ -68,7 +68,9 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
             }
             // The volume has come into use, or another request has removed it.
             (status, _) if status.is_client_error() => {}
-            (status, value) => return Err(crate::http::error::engine_message(status, &value)),
+            (status, value) => {
+                return Err(swarmr_http_server::error::engine_message(status, &value));
+            }
         }
     }
     reply::ok(&json!({"VolumesDeleted": deleted, "SpaceReclaimed": reclaimed}))

@@ -6,10 +6,10 @@ pub(crate) mod shape;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+use swarmr_http_server::error::ApiError;
 
-use super::error::ApiError;
 use super::unique::Unique;
-use keys::{USERS_KEYS, canonical};
+use keys::{canonical, is_map};
 
 pub(crate) use swarmr_spec::nullable::is_trivial;
 
@@ -26,7 +26,7 @@ const ENUM_KEYS: [&str; 6] = [
 /// Parses a body into normalized JSON, with canonical keys and no `null` in any object.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Value, ApiError> {
     match as_sent(bytes)? {
-        Value::Object(map) => normalise(map).map(Value::Object),
+        Value::Object(map) => normalise("", map).map(Value::Object),
         other => Ok(other),
     }
 }
@@ -87,17 +87,17 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
     decode(parse(bytes)?)
 }
 
-fn normalise(map: Map<String, Value>) -> Result<Map<String, Value>, ApiError> {
+fn normalise(parent: &str, map: Map<String, Value>) -> Result<Map<String, Value>, ApiError> {
     let mut normal = Map::new();
     for (key, value) in map.into_iter().filter(|(_, value)| !value.is_null()) {
-        let key = canonical(key);
+        let key = canonical(parent, key);
         if value == "" && ENUM_KEYS.contains(&key.as_str()) {
             continue;
         }
-        let value = if USERS_KEYS.contains(&key.as_str()) && holds_texts(&value) {
+        let value = if is_map(&key) && is_string_map(&value) {
             nulls_as_empty(value)
         } else {
-            normalise_value(value)?
+            normalise_value(&key, value)?
         };
         if normal.contains_key(&key) {
             return Err(ApiError::bad_request(format!(
@@ -109,11 +109,11 @@ fn normalise(map: Map<String, Value>) -> Result<Map<String, Value>, ApiError> {
     Ok(normal)
 }
 
-fn normalise_value(value: Value) -> Result<Value, ApiError> {
+fn normalise_value(key: &str, value: Value) -> Result<Value, ApiError> {
     Ok(match value {
-        Value::Object(map) => Value::Object(normalise(map)?),
+        Value::Object(map) => Value::Object(normalise(key, map)?),
         Value::Array(items) => {
-            let items = items.into_iter().map(normalise_value);
+            let items = items.into_iter().map(|item| normalise_value(key, item));
             Value::Array(items.collect::<Result<_, _>>()?)
         }
         other => other,
@@ -122,7 +122,7 @@ fn normalise_value(value: Value) -> Result<Value, ApiError> {
 
 /// Returns whether `value` is a map of strings. This distinguishes a driver's `Options`, whose keys
 /// the user chooses, from other `Options` fields, which are lists or structured objects.
-fn holds_texts(value: &Value) -> bool {
+fn is_string_map(value: &Value) -> bool {
     matches!(value, Value::Object(map) if map.values().all(|value| value.is_string() || value.is_null()))
 }
 

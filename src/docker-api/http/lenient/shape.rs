@@ -4,9 +4,9 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
+use swarmr_http_server::error::ApiError;
 
 use super::is_trivial;
-use crate::http::error::ApiError;
 
 type Fields = &'static [(&'static str, Shape)];
 
@@ -147,6 +147,18 @@ impl Shape {
         let mut unknown = Vec::new();
         self.visit(value, "", &mut unknown)?;
         Ok(unknown)
+    }
+
+    /// Returns the keys at all depths.
+    pub(super) fn keys(&self) -> Vec<&'static str> {
+        match self {
+            List(item) => item.keys(),
+            Object(fields) | Partial(fields) => {
+                let inner = fields.iter().flat_map(|(_, shape)| shape.keys());
+                fields.iter().map(|(key, _)| *key).chain(inner).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     fn visit(

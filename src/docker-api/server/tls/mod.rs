@@ -1,20 +1,18 @@
 //! The mutual TLS listener for remote clients of Docker's API and the web UI.
 
-pub(crate) mod listener;
 mod session;
-mod stream;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use swarmr_http_server::connections::limits;
 use tokio_util::task::TaskTracker;
 
-use self::listener::{ListenerSpec, TlsConnection, TlsFrontEnd};
 pub(crate) use self::session::{Peer, answer};
 use super::{RequestSource, Server, ui};
-use crate::http::connections::limits;
+use swarmr_http_server::tls::{self as listener, ListenerSpec, TlsConnection, TlsFrontEnd};
 
 /// Idle timeout for a connection without a known client certificate. It is short, because such a
 /// client only needs to receive its error response.

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use hyper::{Method, Request, StatusCode};
 use swarmr_api_types::ErrorCode;
 use swarmr_control::request::caller::Caller;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::upload::Upload;
 use swarmr_spec::ClientId;
 use swarmr_state::Client;
 
-use super::listener::recognise;
 use crate::HandlerResult;
-use crate::http::error::ApiError;
-use crate::http::upload::Upload;
 use crate::server::ui::{self, RequestOrigin};
 use crate::server::{self, Server};
+use swarmr_http_server::tls::recognise;
 
 /// A connection's address and the client certificate that it presented, if any.
 #[derive(Debug, Clone, Copy)]

@@ -3,6 +3,9 @@
 use hyper::StatusCode;
 use swarmr_api_types::page::{PageLinks, PageOpen};
 use swarmr_control::request::caller::{Caller, Invitation};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::status::Unavailable;
 use swarmr_spec::Nanos;
 use swarmr_spec::namespace::NamespaceRoles;
@@ -13,9 +16,7 @@ use tokio::sync::oneshot;
 use super::PATH;
 use crate::HandlerResult;
 use crate::handlers::clients;
-use crate::http::error::ApiError;
-use crate::http::request::BufferedRequest;
-use crate::http::{lenient, reply};
+use crate::http::lenient;
 use crate::server::Server;
 
 const MAX_LIFETIME: Nanos = Nanos::from_secs(30 * 24 * 3600);

@@ -5,13 +5,14 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_http_server::connections::IDLE_DEADLINE;
+use swarmr_http_server::connections::{Connections, Owner, limits};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
 use super::has_users;
-use crate::http::connections::{Connections, Owner, limits};
 use crate::server::{self, RequestSource, Server};
 
 /// Preferred port. If it is in use, the kernel picks another. Links contain the actual port.
@@ -61,12 +62,12 @@ pub(crate) async fn listen(
                 Ok((stream, from)) => {
                     let slot = connections.admit(Owner::Anyone);
                     let source = RequestSource::Loopback(from.ip());
-                    let idle = server::IDLE_DEADLINE;
+                    let idle = IDLE_DEADLINE;
                     tasks.spawn(server::connection(api.clone(), stream, slot, source, idle));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a web UI connection");
-                    sleep(crate::http::request::ACCEPT_PAUSE).await;
+                    sleep(swarmr_http_server::request::ACCEPT_PAUSE).await;
                 }
             },
         }

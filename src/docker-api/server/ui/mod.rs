@@ -1,209 +1,26 @@
-//! The API server's side of the web UI: listeners for browsers and the identity of their users. The
-//! UI itself is a layer above, in `src/ui`. It is passed to [`super::serve`] as a [`UiHandler`] and
-//! calls the API through an [`InProcessClient`].
+//! The API server's side of the web UI: listeners for browsers, sign-in links, and in-process calls.
 
 mod in_process;
 mod invite;
 mod listen;
-mod sender;
-mod session;
 
-use std::fmt;
-use std::net::IpAddr;
-use std::sync::Arc;
-
-use async_trait::async_trait;
-use hyper::header::{COOKIE, HeaderMap};
-use hyper::upgrade::OnUpgrade;
-use hyper::{Method, Request, Response};
-use swarmr_control::request::caller::Invitation;
+use hyper::Request;
+use swarmr_http_server::browser;
+pub(crate) use swarmr_http_server::browser::{
+    PATH, RequestOrigin, check_sender, has_users, is_for_page,
+};
+use swarmr_http_server::upload::Upload;
 
 pub(crate) use self::in_process::serve_in_process;
-pub use self::in_process::{InProcessClient, Refusal};
 pub(crate) use self::invite::invite;
 pub(crate) use self::listen::{ListenerRequests, listen};
-pub(crate) use self::sender::check_sender;
-pub use self::sender::is_of_another_page;
-use self::session::SessionWatch;
-pub use self::session::SignInError;
-pub(crate) use self::session::has_users;
-use swarmr_control::request::caller::Caller;
-use swarmr_spec::{ClientId, Timestamp};
-use swarmr_state::Client;
-
 use super::Server;
-use crate::engine::wants_upgrade;
-use crate::http::query::Query;
-use crate::http::request;
-use crate::http::upload::Upload;
-use crate::{Body, HandlerResult};
-
-/// Path prefix of the web UI on every listener.
-pub const PATH: &str = "/page";
-/// Maximum size of a form from an unauthenticated browser. It only needs to hold the sign-in form.
-const MAX_STRANGERS_BYTES: usize = 16 << 10;
-
-/// Handles the web UI's requests.
-#[async_trait]
-pub trait UiHandler: fmt::Debug + Send + Sync + 'static {
-    /// Returns a short-lived, single-use sign-in code for the invitation.
-    fn invite(&self, invitation: Invitation, now: Timestamp) -> String;
-
-    /// Returns whether any session or unused sign-in link exists. Their users have no certificate.
-    fn has_guests(&self, now: Timestamp) -> bool;
-
-    /// Returns whether the request is authenticated.
-    fn knows(&self, visit: &UiRequest) -> bool;
-
-    async fn answer(&self, visit: UiRequest) -> Response<Body>;
-}
-
-/// A browser's buffered request.
-#[derive(Debug)]
-pub struct UiRequest {
-    pub method: Method,
-    /// Path and query, as the browser encoded them.
-    pub target: String,
-    /// The target without its query.
-    pub path: String,
-    pub query: Query,
-    /// The fields of the submitted form.
-    pub form: Query,
-    pub headers: HeaderMap,
-    pub came: RequestOrigin,
-    /// The pending upgrade, if the browser requested one.
-    pub upgrade: Option<OnUpgrade>,
-    api: Server,
-    session: SessionWatch,
-}
-
-/// The origin of a browser's connection.
-#[derive(Debug, Clone)]
-pub struct RequestOrigin {
-    pub from: IpAddr,
-    /// Whether the connection uses TLS.
-    pub is_secure: bool,
-    /// The client whose certificate was presented, if any.
-    pub client: Option<Arc<Client>>,
-}
-
-impl RequestOrigin {
-    /// A connection over TLS, with or without a client certificate.
-    pub(crate) const fn remote(from: IpAddr, client: Option<Arc<Client>>) -> Self {
-        Self {
-            from,
-            is_secure: true,
-            client,
-        }
-    }
-
-    /// A loopback connection, which has no certificate.
-    pub(crate) const fn locally(from: IpAddr) -> Self {
-        Self {
-            from,
-            is_secure: false,
-            client: None,
-        }
-    }
-}
-
-impl UiRequest {
-    /// Returns API access for the client whose certificate was presented, unless it is revoked or
-    /// expired.
-    pub fn as_client(&self) -> Option<InProcessClient> {
-        let client = self.came.client.clone()?;
-        let from = self.came.from;
-        let is_good = self.lets_in(client.id);
-        is_good.then(|| self.insider(Caller::Remote { client, from }))
-    }
-
-    /// Returns API access for the user of a sign-in link, unless the link's issuer is revoked or
-    /// expired.
-    pub fn as_guest(&self, invitation: Arc<Invitation>) -> Option<InProcessClient> {
-        let from = self.came.from;
-        let is_good = invitation.client.is_none_or(|id| self.lets_in(id));
-        is_good.then(|| self.insider(Caller::Guest { invitation, from }))
-    }
-
-    /// Returns whether a client's certificate is still valid. This is checked again because a
-    /// streaming request may have been authenticated long ago.
-    fn lets_in(&self, id: ClientId) -> bool {
-        let state = self.api.control.local_state();
-        let client = state.client(id);
-        client.is_some_and(|client| client.expires_at > self.now())
-    }
-
-    /// Returns the value of the first cookie with this name.
-    pub fn cookie(&self, name: &str) -> Option<&str> {
-        let headers = self.headers.get_all(COOKIE).iter();
-        let mut cookies = headers
-            .filter_map(|header| header.to_str().ok())
-            .flat_map(|header| header.split(';'))
-            .filter_map(|cookie| cookie.trim().split_once('='));
-        cookies.find_map(|(other, value)| (other == name).then_some(value))
-    }
-
-    pub fn now(&self) -> Timestamp {
-        self.api.control.now()
-    }
-
-    /// Returns this node's ID, which distinguishes managers that a browser reaches at the same
-    /// address.
-    pub fn here(&self) -> String {
-        let here = self.api.here();
-        here.map(|node| node.to_string()).unwrap_or_default()
-    }
-
-    fn insider(&self, caller: Caller) -> InProcessClient {
-        InProcessClient::new(self.api.for_caller(caller))
-    }
-}
-
-/// Returns whether a path belongs to the web UI.
-pub(crate) fn is_for_page(path: &str) -> bool {
-    let rest = path.strip_prefix(PATH);
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
+use crate::HandlerResult;
 
 pub(crate) async fn answer(
     api: &Server,
-    came: RequestOrigin,
-    mut request: Request<Upload>,
+    origin: RequestOrigin,
+    request: Request<Upload>,
 ) -> HandlerResult {
-    let upgrades = wants_upgrade(request.headers());
-    let upgrade = upgrades.then(|| hyper::upgrade::on(&mut request));
-    let (parts, body) = request.into_parts();
-    let target = parts.uri.path_and_query();
-    let mut visit = UiRequest {
-        target: target.map(ToString::to_string).unwrap_or_default(),
-        path: parts.uri.path().to_owned(),
-        query: Query::parse(parts.uri.query()),
-        form: Query::default(),
-        method: parts.method,
-        headers: parts.headers,
-        came,
-        upgrade,
-        api: api.clone(),
-        session: SessionWatch::new(api),
-    };
-    if visit.cookie(&visit.user_cookie_name()).is_some() {
-        // Catch up, because the session may just have been started or ended on another manager.
-        api.identity_state().await;
-    }
-    let is_known = api.front.knows(&visit);
-    let most = if is_known {
-        request::MAX_BYTES
-    } else {
-        MAX_STRANGERS_BYTES
-    };
-    let form = match request::read_within(request::DEADLINE, body, most).await {
-        Err(error) if is_known => return Err(error),
-        // Ignore an unauthenticated browser's unreadable form. The handler then reports that the
-        // user is not signed in.
-        form => form.unwrap_or_default(),
-    };
-    // Forms use the same encoding as queries.
-    visit.form = Query::parse(Some(&String::from_utf8_lossy(&form)));
-    let session = visit.session.clone();
-    Ok(session.guard(api.front.answer(visit).await))
+    browser::answer(api.in_process_client(), &*api.front, origin, request).await
 }

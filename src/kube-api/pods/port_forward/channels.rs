@@ -23,7 +23,11 @@ pub(super) async fn serve(link: Link, ports: Vec<u16>, connect: Connect) {
         connections.push(async move {
             let wrap = move |data: &[u8]| in_channel(channel, data);
             if let Err(error) = carry(connecting, queued, output.clone(), wrap).await {
-                drop(output.send(in_channel(channel + 1, error.as_bytes())).await);
+                drop(
+                    output
+                        .send(in_channel(channel + 1, error.message.as_bytes()))
+                        .await,
+                );
             }
         });
     }

@@ -13,7 +13,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use hyper::Request;
 use hyper::body::Incoming;
-use swarmr_docker_api::Query;
+use swarmr_http_server::Query;
 use swarmr_io::pipe::Pipe;
 use swarmr_kube_model::Status;
 use tokio::io::{AsyncWriteExt as _, split};
@@ -30,7 +30,7 @@ const SPDY_IN_WEBSOCKET: &str = "SPDY/3.1+portforward.k8s.io";
 const CONNECTIONS_MAX: usize = 100;
 
 /// An attempt to connect to the pod. The error is for the client.
-type Connecting = BoxFuture<'static, Result<Pipe, String>>;
+type Connecting = BoxFuture<'static, Result<Pipe, Status>>;
 type Connect = Box<dyn Fn(u16) -> Connecting + Send + Sync>;
 
 pub(crate) async fn port_forward(
@@ -47,9 +47,13 @@ pub(crate) async fn port_forward(
         let connecting = async move {
             match ports.connect(port).await {
                 Ok(stream) => Ok(Box::new(stream) as Pipe),
-                Err(Status { message, .. }) => Err(format!(
-                    "error forwarding port {port} to pod {name}: {message}"
-                )),
+                Err(status) => Err(Status {
+                    message: format!(
+                        "error forwarding port {port} to pod {name}: {}",
+                        status.message
+                    ),
+                    ..status
+                }),
             }
         };
         connecting.boxed()
@@ -75,8 +79,7 @@ pub(crate) async fn port_forward(
 
 fn requested_ports(query: &Query) -> Result<Vec<u16>, Status> {
     let ports = query.all("ports").flat_map(|list| list.split(','));
-    let ports: Result<Vec<u16>, String> = ports.map(parse_port).collect();
-    match ports.map_err(Status::bad_request)? {
+    match ports.map(parse_port).collect::<Result<Vec<_>, _>>()? {
         ports if ports.len() <= CONNECTIONS_MAX => Ok(ports),
         _ => Err(Status::bad_request(format!(
             "too many ports: the limit is {CONNECTIONS_MAX}"
@@ -84,9 +87,13 @@ fn requested_ports(query: &Query) -> Result<Vec<u16>, Status> {
     }
 }
 
-fn parse_port(text: &str) -> Result<u16, String> {
+fn parse_port(text: &str) -> Result<u16, Status> {
     let port = text.parse().ok().filter(|port| *port > 0);
-    port.ok_or_else(|| format!("invalid port {text:?}: expected a number from 1 to 65535"))
+    port.ok_or_else(|| {
+        Status::bad_request(format!(
+            "invalid port {text:?}: expected a number from 1 to 65535"
+        ))
+    })
 }
 
 /// Carries one connection until the pod closes it. `wrap` makes a message of the pod's data.
@@ -97,7 +104,7 @@ async fn carry(
     mut input: Receiver<Bytes>,
     output: Sender<Bytes>,
     wrap: impl Fn(&[u8]) -> Bytes + Send + Sync,
-) -> Result<(), String> {
+) -> Result<(), Status> {
     let (mut from_pod, mut to_pod) = split(connecting.await?);
     let send = async move {
         while let Some(data) = input.recv().await {

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use swarmr_kube_model::Status;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -22,7 +23,7 @@ struct Session {
     unpaired: BTreeMap<String, u32>,
     /// By the ID of the data stream.
     connections: BTreeMap<u32, Connection>,
-    running: JoinSet<(u32, Result<(), String>)>,
+    running: JoinSet<(u32, Result<(), Status>)>,
 }
 
 struct Connection {
@@ -56,7 +57,8 @@ pub(super) async fn serve(link: Link, connect: Connect) {
             }
             Some(ended) = session.running.join_next() => {
                 if let Ok((stream, result)) = ended {
-                    session.close(stream, &result.err().unwrap_or_default()).await;
+                    let error = result.err().map(|status| status.message);
+                session.close(stream, &error.unwrap_or_default()).await;
                 }
             }
         }

@@ -24,7 +24,7 @@ fn pod() -> Connect {
     Box::new(|port| {
         let connecting = async move {
             if port != 80 {
-                return Err("refused".to_owned());
+                return Err(Status::bad_request("refused"));
             }
             let (near, far) = duplex(64);
             tokio::spawn(async move {

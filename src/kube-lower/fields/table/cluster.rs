@@ -1,11 +1,12 @@
 //! The fields of metadata, configuration, namespaces, nodes, access control and definitions.
 
 use swarmr_kube_model::definition_warnings;
+use swarmr_kube_model::json::text;
+use swarmr_kube_model::k8s;
 
 use crate::cluster::quota::Tracked;
 use crate::fields::rule::When::{Changed, Entry, Is, IsNot, Set, Test};
 use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
-use crate::json::text;
 use crate::pod::security::APP_ARMOR_ANNOTATION;
 use crate::pod::standards::{self, Level};
 
@@ -137,7 +138,7 @@ fn limits_secrets(key: &str, site: &Site<'_>) -> bool {
 
 fn names_people(site: &Site<'_>) -> bool {
     let name = text(site.value);
-    site.parent["kind"] != "ServiceAccount"
+    k8s::Subject::new(site.parent).kind() != "ServiceAccount"
         && !name.starts_with("system:serviceaccount")
         && name != "system:authenticated"
 }

@@ -1,10 +1,11 @@
 //! The fields of Services, Ingresses and network policies.
 
+use swarmr_kube_model::json::{is_zero, items, text};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::INGRESS_CONTROLLER;
 
 use crate::fields::rule::When::{Entry, Is, IsNot, Set, Test};
 use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
-use crate::json::{is_zero, items, text};
 use crate::network::annotations::{self, Treatment};
 use crate::network::service;
 
@@ -98,12 +99,13 @@ fn has_treatment(key: &str, site: &Site<'_>, treatment: Treatment) -> bool {
 fn forces_missing_tls(key: &str, site: &Site<'_>) -> bool {
     key.ends_with("/force-ssl-redirect")
         && site.value == "true"
-        && is_zero(&site.parent["spec"]["tls"])
+        && k8s::Ingress::new(site.parent).spec().tls().is_empty()
 }
 
 fn lacks_selector(site: &Site<'_>) -> bool {
-    is_zero(&site.value["selector"])
-        && site.value["type"] != "ExternalName"
+    let spec = k8s::ServiceSpec::new(site.value);
+    spec.selector().is_empty()
+        && spec.type_() != "ExternalName"
         && !service::is_api_service(site.parent)
 }
 
@@ -125,12 +127,12 @@ fn restricts_load_balancer(key: &str, site: &Site<'_>) -> bool {
         "firewall",
     ];
     let is_limited = limits.iter().any(|it| key.contains(it)) && !matches!(value, "" | "0.0.0.0/0");
-    site.parent["spec"]["type"] == "LoadBalancer"
+    k8s::Service::new(site.parent).spec().type_() == "LoadBalancer"
         && is_about_balancer
         && (is_internal || is_limited)
 }
 
 fn has_tls_without_host(site: &Site<'_>) -> bool {
-    let mut rules = items(&site.parent["rules"]).iter();
-    !is_zero(site.value) && rules.all(|it| is_zero(&it["host"]))
+    let mut rules = k8s::IngressSpec::new(site.parent).rules();
+    !is_zero(site.value) && rules.all(|it| it.host().is_empty())
 }

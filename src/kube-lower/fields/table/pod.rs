@@ -1,11 +1,10 @@
 //! The fields of a pod as a whole, and of its placement.
 
-use serde_json::Value;
+use swarmr_kube_model::k8s;
 
 use super::workload::{RESERVED_LABEL, RESERVED_LABELS, is_reserved_label};
 use crate::fields::rule::When::{Entry, Is, IsNot, Present, Set, Test};
 use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
-use crate::json::{all_containers, entries, is_zero, items};
 use crate::pod::{affinity, node_selection, resources};
 
 pub(super) const NO_WINDOWS: &str = "all nodes run Linux; remove the field";
@@ -99,45 +98,59 @@ pub(super) const TYPES: &[Type] = &[
 ];
 
 fn wants_cluster_dns_on_host(site: &Site<'_>) -> bool {
-    site.value == "ClusterFirstWithHostNet" && site.parent["hostNetwork"] == true
+    site.value == "ClusterFirstWithHostNet" && k8s::PodSpec::new(site.parent).host_network()
 }
 
 fn has_misplaced_devices(site: &Site<'_>) -> bool {
-    let first = &site.parent["containers"][0];
-    let mut others = items(site.value)
-        .iter()
-        .filter(|it| it["name"] != first["name"]);
-    others.any(|it| entries(&it["resources"]["limits"]).any(|(key, _)| resources::is_extended(key)))
+    let first = k8s::PodSpec::new(site.parent)
+        .containers()
+        .next()
+        .unwrap_or_default();
+    let mut others = site
+        .items::<k8s::Container<'_>>()
+        .filter(|it| it.name() != first.name());
+    others.any(|it| {
+        it.resources()
+            .limits()
+            .iter()
+            .any(|(key, _)| resources::is_extended(key))
+    })
 }
 
 fn has_own_restart_policy(site: &Site<'_>) -> bool {
-    items(site.value)
-        .iter()
-        .any(|it| !it["restartPolicy"].is_null())
+    site.items::<k8s::Container<'_>>()
+        .any(|it| it.restart_policy().is_some())
 }
 
 fn has_expanded_host_path(site: &Site<'_>) -> bool {
-    let is_path = |it: &&Value| it["hostPath"].is_object() || it["nfs"].is_object();
-    let paths = Vec::from_iter(
-        items(site.value)
-            .iter()
-            .filter(is_path)
-            .map(|it| &it["name"]),
-    );
-    let mut mounts = all_containers(site.parent).flat_map(|it| items(&it["volumeMounts"]));
-    mounts.any(|it| !is_zero(&it["subPathExpr"]) && paths.contains(&&it["name"]))
+    let pod = k8s::PodSpec::new(site.parent);
+    let paths = pod
+        .volumes()
+        .filter(|it| it.host_path().is_set() || it.nfs().is_set());
+    let paths = Vec::from_iter(paths.map(|it| it.name()));
+    let mut mounts = pod.all_containers().flat_map(|it| it.volume_mounts());
+    mounts.any(|it| !it.sub_path_expr().is_empty() && paths.contains(&it.name()))
 }
 
 fn has_alternatives(site: &Site<'_>) -> bool {
-    node_selection::merge_terms(site.value).is_none()
+    node_selection::merge_terms(site.items()).is_none()
 }
 
+/// Checks a list of required or of weighted terms.
 fn has_unsupported_term(site: &Site<'_>, is_anti: bool) -> bool {
-    let mut terms = items(site.value).iter().map(affinity::term_of);
-    terms.any(|term| affinity::rules(term, site.namespace, &Value::Null, is_anti).is_none())
+    site.items::<k8s::WeightedPodAffinityTerm<'_>>()
+        .any(|entry| {
+            let term = entry
+                .pod_affinity_term()
+                .or(k8s::PodAffinityTerm::new(entry.json()));
+            affinity::rules(term, site.namespace, k8s::Map::default(), is_anti).is_none()
+        })
 }
 
 fn has_different_weights(site: &Site<'_>) -> bool {
-    let mut terms = items(site.value).iter();
-    terms.any(|it| it["weight"] != site.value[0]["weight"])
+    let mut weights = site
+        .items::<k8s::WeightedPodAffinityTerm<'_>>()
+        .map(|it| it.weight());
+    let first = weights.next();
+    weights.any(|it| Some(it) != first)
 }

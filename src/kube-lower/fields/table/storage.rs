@@ -1,10 +1,11 @@
 //! The fields of volumes, claims and storage classes.
 
+use swarmr_kube_model::json::{is_zero, text};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::PROVISIONER;
 
 use crate::fields::rule::When::{Changed, Is, IsNot, Present, Set, Test};
 use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
-use crate::json::{is_zero, text};
 
 const OWN_CLASS: &str = "in a class of `swarmr.io/local`";
 
@@ -79,5 +80,5 @@ pub(super) const TYPES: &[Type] = &[
 ];
 
 fn is_set_in_own_class(site: &Site<'_>) -> bool {
-    !is_zero(site.value) && text(&site.parent["provisioner"]) == PROVISIONER
+    !is_zero(site.value) && k8s::StorageClass::new(site.parent).provisioner() == PROVISIONER
 }

@@ -1,10 +1,11 @@
 //! The fields of workloads, autoscalers and disruption budgets.
 
 use serde_json::json;
+use swarmr_kube_model::json::items;
+use swarmr_kube_model::k8s;
 
 use crate::fields::rule::When::{Entry, IsNot, Present, Set, Test};
 use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
-use crate::json::items;
 
 pub(super) const RESERVED_LABELS: &str =
     "keys that start with `swarmr.` (but not `swarmr.io/`), `io.swarmr.` or `com.docker.`";
@@ -109,12 +110,12 @@ fn is_above_99(site: &Site<'_>) -> bool {
 }
 
 fn has_claim(site: &Site<'_>) -> bool {
-    let mut volumes = items(site.value).iter();
-    volumes.any(|it| it["persistentVolumeClaim"].is_object())
+    site.items::<k8s::Volume<'_>>()
+        .any(|it| it.persistent_volume_claim().is_set())
 }
 
 fn is_work_queue(site: &Site<'_>) -> bool {
-    site.value.as_u64() > Some(1) && site.parent["completions"].is_null()
+    site.value.as_u64() > Some(1) && k8s::JobSpec::new(site.parent).completions().is_none()
 }
 
 fn has_own_policies(site: &Site<'_>) -> bool {

@@ -8,6 +8,7 @@ mod next;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::bail;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_raft::Member;
 use swarmr_spec::NodeId;
@@ -44,7 +45,11 @@ pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: Canc
             match outcome {
                 Ok(()) => tracing::info!(?next, "Raft membership changed"),
                 Err(error) => {
-                    tracing::warn!(?next, error, "cannot change the Raft membership yet");
+                    tracing::warn!(
+                        ?next,
+                        error = format!("{error:#}"),
+                        "cannot change the Raft membership yet"
+                    );
                     tokio::select! {
                         () = over.cancelled() => return,
                         () = tokio::time::sleep(RETRY_AFTER) => {}
@@ -61,7 +66,7 @@ pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: Canc
     }
 }
 
-async fn execute(store: &Store, state: &Arc<State>, next: &Next) -> Result<(), String> {
+async fn execute(store: &Store, state: &Arc<State>, next: &Next) -> anyhow::Result<()> {
     match next {
         Next::Nothing => Ok(()),
         Next::Add { node, addr } => {
@@ -79,42 +84,30 @@ async fn execute(store: &Store, state: &Arc<State>, next: &Next) -> Result<(), S
                 PREPARE_DEADLINE,
             )
             .await;
-            let raft_id = match prepared.map_err(|error| error.to_string())? {
+            let raft_id = match prepared? {
                 ControlResponse::Done => raft_id,
                 // An earlier attempt with an unknown outcome already prepared the node, with this
                 // ID.
                 ControlResponse::Prepared { raft_id } => raft_id,
-                other => return Err(format!("unexpected response: {other:?}")),
+                other => bail!("unexpected response: {other:?}"),
             };
             let member = Member {
                 id: raft_id,
                 label: node.to_string(),
                 addr: addr.clone(),
             };
-            store
-                .raft()
-                .add_member(member, CATCH_UP_DEADLINE)
-                .await
-                .map_err(|error| error.to_string())?;
+            store.raft().add_member(member, CATCH_UP_DEADLINE).await?;
             record(store, *node, Some(raft_id)).await
         }
         Next::Record { node, raft_id } => record(store, *node, *raft_id).await,
         Next::Remove { raft_id, node } => {
-            store
-                .raft()
-                .remove_member(*raft_id)
-                .await
-                .map_err(|error| error.to_string())?;
+            store.raft().remove_member(*raft_id).await?;
             match node {
                 Some(node) => record(store, *node, None).await,
                 None => Ok(()),
             }
         }
-        Next::HandOver => store
-            .raft()
-            .transfer_leader(None)
-            .await
-            .map_err(|error| error.to_string()),
+        Next::HandOver => store.raft().transfer_leader(None).await.map_err(Into::into),
         Next::ChangeAddr {
             raft_id,
             node,
@@ -129,7 +122,7 @@ async fn execute(store: &Store, state: &Arc<State>, next: &Next) -> Result<(), S
                 .raft()
                 .update_member_addr(member)
                 .await
-                .map_err(|error| error.to_string())
+                .map_err(Into::into)
         }
     }
 }
@@ -147,10 +140,10 @@ fn next_raft_id(store: &Store, state: &State) -> u64 {
     state.index().max(given) + 1
 }
 
-async fn record(store: &Store, node: NodeId, raft_id: Option<u64>) -> Result<(), String> {
+async fn record(store: &Store, node: NodeId, raft_id: Option<u64>) -> anyhow::Result<()> {
     store
         .propose_here(Op::SetMember { node, raft_id })
         .await
         .map(|_| ())
-        .map_err(|error| error.to_string())
+        .map_err(Into::into)
 }

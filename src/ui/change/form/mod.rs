@@ -13,13 +13,13 @@ mod page;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use hyper::{Method, Response, StatusCode};
+use parking_lot::Mutex;
 use swarmr_api_types::format::familiar_image;
 use swarmr_client::deploy::{pin, unpinned_warning};
 use swarmr_client::target;
-use swarmr_docker_api::{Body, InProcessClient, Query, Refusal};
+use swarmr_http_server::{Body, InProcessClient, Query, Refusal};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::Service;
@@ -137,7 +137,7 @@ impl<'a> Draft<'a> {
         }
         let warnings = Mutex::new(Vec::new());
         let warn = |text: &str| {
-            let mut warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut warnings = warnings.lock();
             warnings.push(text.to_owned());
         };
         match pin(&api.client(), &mut pinned, warn).await {
@@ -146,8 +146,8 @@ impl<'a> Draft<'a> {
             Err(why) if is_new => warn(&unpinned_warning(&why)),
             Err(why) => warn(&format!("warning: {why}; the service keeps {current}")),
         }
-        let warnings = warnings.into_inner();
-        warnings.unwrap_or_else(PoisonError::into_inner)
+
+        warnings.into_inner()
     }
 
     /// Returns the API requests for the change and for its dry run.

@@ -3,7 +3,7 @@
 use hyper::{Response, StatusCode};
 use maud::{Markup, html};
 use swarmr_api_types::format::familiar_image;
-use swarmr_docker_api::Body;
+use swarmr_http_server::Body;
 
 use super::lists::label_routes;
 use super::{Difference, Draft, Field, Outcome, ROLE};

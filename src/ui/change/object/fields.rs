@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
 
+use anyhow::anyhow;
 use serde::Serialize;
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_spec::namespace::{NamespaceSpec, Quota};
@@ -39,7 +40,7 @@ pub(super) struct Field<S> {
     /// Whether it is set only when the object is created.
     pub(super) is_fixed: bool,
     pub(super) read: fn(&S) -> String,
-    pub(super) write: fn(&mut S, &str) -> Result<(), String>,
+    pub(super) write: fn(&mut S, &str) -> anyhow::Result<()>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -288,14 +289,14 @@ fn selected(
     (!named.is_empty()).then(|| named.join(", "))
 }
 
-fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
-    text.parse().map_err(|error: T::Err| error.to_string())
+fn parse<T: FromStr<Err: Display>>(text: &str) -> anyhow::Result<T> {
+    text.parse().map_err(|error: T::Err| anyhow!("{error}"))
 }
 
-fn optional_number<T: FromStr>(text: &str) -> Result<Option<T>, String> {
+fn optional_number<T: FromStr>(text: &str) -> anyhow::Result<Option<T>> {
     let number = Some(text).filter(|it| !it.is_empty()).map(str::parse);
     let number = number.transpose();
-    number.map_err(|_| format!("got {text:?}, expected a whole number in the allowed range"))
+    number.map_err(|_| anyhow!("got {text:?}, expected a whole number in the allowed range"))
 }
 
 fn lines<T: Display>(items: &[T]) -> String {
@@ -308,7 +309,7 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Replaces a list. An unchanged line keeps its item, which may hold more than its text shows.
-fn set_list<T>(list: &mut Vec<T>, text: &str) -> Result<(), String>
+fn set_list<T>(list: &mut Vec<T>, text: &str) -> anyhow::Result<()>
 where
     T: FromStr<Err: Display> + Display + Clone,
 {
@@ -327,7 +328,7 @@ fn rules_text(rules: Option<&[PolicyRule]>) -> String {
     }
 }
 
-fn set_rules(rules: &mut Option<Vec<PolicyRule>>, text: &str) -> Result<(), String> {
+fn set_rules(rules: &mut Option<Vec<PolicyRule>>, text: &str) -> anyhow::Result<()> {
     match text {
         "" => *rules = None,
         DENY => *rules = Some(Vec::new()),
@@ -336,9 +337,9 @@ fn set_rules(rules: &mut Option<Vec<PolicyRule>>, text: &str) -> Result<(), Stri
     Ok(())
 }
 
-fn set_quota(quota: &mut Quota, text: &str) -> Result<(), String> {
+fn set_quota(quota: &mut Quota, text: &str) -> anyhow::Result<()> {
     *quota = Quota::default();
-    items(text).try_for_each(|item| quota.set(item).map_err(|error| error.to_string()))
+    items(text).try_for_each(|item| quota.set(item).map_err(Into::into))
 }
 
 #[cfg(test)]

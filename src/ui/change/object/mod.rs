@@ -11,7 +11,7 @@ use hyper::{Method, Response, StatusCode};
 use maud::{Markup, html};
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_client::target;
-use swarmr_docker_api::{Body, Query, Refusal};
+use swarmr_http_server::{Body, Query, Refusal};
 use swarmr_spec::namespace::NamespaceSpec;
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::remote::ClientRole;
@@ -159,7 +159,7 @@ impl<S: Editable> Draft<'_, S> {
                 continue;
             }
             if let Err(error) = (field.write)(&mut spec, text.trim()) {
-                self.errors.insert(field.name, error);
+                self.errors.insert(field.name, error.to_string());
             }
             self.edited.insert(field.name, text);
         }

@@ -1,5 +1,6 @@
 //! The content of a kubeconfig file, and how a cluster is merged into it.
 
+use anyhow::{anyhow, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -28,20 +29,20 @@ impl Default for Kubeconfig {
 }
 
 impl Kubeconfig {
-    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let text = text_file::decode(bytes).map_err(|error| error.to_string())?;
+    pub(crate) fn parse(bytes: &[u8]) -> anyhow::Result<Self> {
+        let text = text_file::decode(bytes)?;
         let is_blank = |line: &str| matches!(line.trim().chars().next(), None | Some('#'));
         if text.lines().all(is_blank) {
             return Ok(Self::default());
         }
         let decoded = swarmr_kube_model::decode::body("application/yaml", text.as_bytes());
-        let value = decoded.map_err(|status| status.message)?.value;
+        let value = decoded.map_err(|status| anyhow!(status.message))?.value;
         if !value.is_object() || !(value["kind"].is_null() || value["kind"] == "Config") {
-            return Err("it is not of the kind Config".to_owned());
+            bail!("it is not of the kind Config");
         }
         let is_list = |list: &&str| value[*list].is_null() || value[*list].is_array();
         match LISTS.into_iter().find(|list| !is_list(list)) {
-            Some(list) => Err(format!("{list} is not a list")),
+            Some(list) => Err(anyhow!("{list} is not a list")),
             None => Ok(Self(value)),
         }
     }

@@ -1,5 +1,7 @@
 //! Resolves the destination of a copy by the rules of `cp -a`, as Docker's client does.
 
+use anyhow::anyhow;
+
 /// The type of file at a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FileKind {
@@ -24,15 +26,15 @@ pub(super) fn resolve_destination(
     source: &Source,
     to: &str,
     existing: FileKind,
-) -> Result<String, String> {
+) -> anyhow::Result<String> {
     match (source.kind, existing) {
         (FileKind::Directory, FileKind::File) => {
-            Err(format!("cannot copy a directory to {to}: it is a file"))
+            Err(anyhow!("cannot copy a directory to {to}: it is a file"))
         }
         (FileKind::Directory, FileKind::Directory) if source.only_content => Ok(to.to_owned()),
         (_, FileKind::Directory) => Ok(format!("{}/{}", to.trim_end_matches('/'), source.name)),
         (FileKind::File, FileKind::Missing) if to.ends_with('/') => {
-            Err(format!("no such directory: {to}"))
+            Err(anyhow!("no such directory: {to}"))
         }
         (FileKind::Directory, FileKind::Missing) => Ok(to.trim_end_matches('/').to_owned()),
         _ => Ok(to.to_owned()),

@@ -1,5 +1,6 @@
 //! Isolation and resource flags that `docker run` has and `docker service` lacks.
 
+use anyhow::anyhow;
 use clap::Args;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::{DeviceRate, DeviceWeight, HostConfig};
@@ -105,13 +106,13 @@ struct ShareFlags {
 }
 
 /// Inlines a seccomp profile, because the engine expects its content and not a file name.
-fn security_option(text: &str) -> Result<String, String> {
+fn security_option(text: &str) -> anyhow::Result<String> {
     let Some(file) = parse::seccomp_file(text) else {
         return Ok(text.to_owned());
     };
     match input::file_text(file) {
         Ok(profile) => Ok(format!("seccomp={profile}")),
-        Err(error) => Err(format!("cannot read the seccomp profile {file}: {error}")),
+        Err(error) => Err(anyhow!("cannot read the seccomp profile {file}: {error}")),
     }
 }
 

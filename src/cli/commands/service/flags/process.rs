@@ -1,7 +1,7 @@
 //! Flags that configure the process in a task's container.
 
 use clap::Args;
-use serde_json::json;
+use swarmr_spec::privileges::{CredentialSpec, Privileges};
 use swarmr_spec::{Nanos, ServiceSpec, parse};
 
 use super::{Words, set, words};
@@ -72,33 +72,20 @@ impl ProcessFlags {
         if self.isolation.is_some() {
             container.isolation.clone_from(&self.isolation);
         }
-        if let Some(CredentialSpec { key, value }) = &self.credential_spec {
-            container.other.insert(
-                "Privileges".to_owned(),
-                json!({"CredentialSpec": {*key: value}}),
-            );
+        if self.credential_spec.is_some() {
+            container.set_privileges(&Privileges {
+                credential_spec: self.credential_spec.clone(),
+                ..Privileges::default()
+            });
         }
     }
 }
 
-#[derive(Debug, Clone)]
-struct CredentialSpec {
-    key: &'static str,
-    value: String,
-}
-
-fn credential_spec(text: &str) -> Result<CredentialSpec, String> {
-    [
-        ("config://", "Config"),
-        ("file://", "File"),
-        ("registry://", "Registry"),
-    ]
-    .into_iter()
-    .find_map(|(prefix, key)| {
-        text.strip_prefix(prefix).map(|value| CredentialSpec {
-            key,
-            value: value.to_owned(),
-        })
-    })
-    .ok_or_else(|| "expected config://NAME, file://NAME or registry://NAME".to_owned())
+fn credential_spec(text: &str) -> Result<CredentialSpec, &'static str> {
+    match text.split_once("://") {
+        Some(("config", name)) => Ok(CredentialSpec::Config(name.to_owned())),
+        Some(("file", name)) => Ok(CredentialSpec::File(name.to_owned())),
+        Some(("registry", name)) => Ok(CredentialSpec::Registry(name.to_owned())),
+        _ => Err("expected config://NAME, file://NAME or registry://NAME"),
+    }
 }

@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::mem::swap;
 use std::str::FromStr;
 
+use anyhow::{Context as _, anyhow, bail};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::{ContainerRole, TaskContainer};
@@ -66,19 +67,17 @@ impl PartialEq for ContainerOption {
 }
 
 impl FromStr for ContainerOption {
-    type Err = String;
+    type Err = anyhow::Error;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> anyhow::Result<Self> {
         let parts = text.split_once(':');
         let (container, option) = parts
             .filter(|(container, _)| !container.is_empty() && !container.contains('='))
-            .ok_or("expected NAME:FLAG=VALUE, such as logs:env=LEVEL=debug")?;
+            .context("expected NAME:FLAG=VALUE, such as logs:env=LEVEL=debug")?;
         let (flag, value) = option.split_at(option.find('=').unwrap_or(option.len()));
         let stem = flag.trim_end_matches("-add").trim_end_matches("-rm");
         if TASK_WIDE.split(' ').any(|shared| shared == stem) {
-            return Err(format!(
-                "{stem} applies to the whole task: use --{flag} instead"
-            ));
+            bail!("{stem} applies to the whole task: use --{flag} instead");
         }
         // A list's flag is accepted as `service create` and as `service update` spell it.
         let command = ContainerFlags::command();
@@ -89,7 +88,7 @@ impl FromStr for ContainerOption {
                 .get_arguments()
                 .any(|it| it.get_long() == Some(long))
         };
-        let long = spellings.into_iter().find(is_known).ok_or_else(|| {
+        let long = spellings.into_iter().find(is_known).with_context(|| {
             format!(
                 "unknown flag {flag:?}: expected role, wait-for, image, arg, args, or a flag for the main container, \
                  such as entrypoint, env, user, mount, secret, limit-memory, readiness-probe or scratch"
@@ -100,7 +99,7 @@ impl FromStr for ContainerOption {
         Ok(Self {
             text: text.to_owned(),
             container: container.to_owned(),
-            flags: Box::new(flags.map_err(|error| reason(flag, value, &error))?),
+            flags: Box::new(flags.map_err(|error| anyhow!(reason(flag, value, &error)))?),
             resolved: Resolved::default(),
         })
     }

@@ -12,6 +12,7 @@ use swarmr_api_types::{Config, Created, Service};
 use swarmr_client::deploy::{DeployMode, files_of};
 use swarmr_client::target;
 use swarmr_spec::config::Payload;
+use swarmr_spec::file::FileKind;
 use swarmr_spec::parse::FileReference;
 use swarmr_spec::{ConfigSpec, Nanos};
 
@@ -81,7 +82,11 @@ pub(super) async fn store(
             gid: "0".to_owned(),
             mode: file.mode,
         };
-        stored.push(references::file_reference("Config", &id, &reference));
+        stored.push(references::file_reference(
+            FileKind::Config,
+            &id,
+            &reference,
+        ));
     }
     // The order of the options must not count as a change.
     stored.sort_by_key(references::mounted_at);

@@ -3,10 +3,11 @@
 use std::io;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use hyper::header::{HOST, USER_AGENT};
 use hyper::http::response::Parts;
 use hyper::{Request, Uri};
-use hyper_util::rt::TokioIo;
+use swarmr_io::http1;
 use swarmr_io::unverified_tls;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -17,10 +18,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the URL to request for a route's URL, and its port.
-pub(super) fn parse(url: &str) -> Result<(Uri, u16), String> {
+pub(super) fn parse(url: &str) -> anyhow::Result<(Uri, u16)> {
     // Any label matches a wildcard.
     let url = url.replacen("://*.", "://www.", 1).parse::<Uri>();
-    let url = url.map_err(|error| format!("invalid URL: {error}"))?;
+    let url = url.map_err(|error| anyhow!("invalid URL: {error}"))?;
     let is_tls = url.scheme_str() == Some("https");
     let port = url.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
     Ok((url, port))
@@ -28,7 +29,7 @@ pub(super) fn parse(url: &str) -> Result<(Uri, u16), String> {
 
 /// Sends a `GET` for `url` to the first reachable address. The error says why the route does not
 /// serve yet.
-pub(super) async fn request(addresses: &[String], url: &str) -> Result<(), String> {
+pub(super) async fn request(addresses: &[String], url: &str) -> anyhow::Result<()> {
     let (url, port) = parse(url)?;
     let is_tls = url.scheme_str() == Some("https");
     let stream = connect(addresses, port).await?;
@@ -43,26 +44,26 @@ pub(super) async fn request(addresses: &[String], url: &str) -> Result<(), Strin
     };
     match timeout(RESPONSE_TIMEOUT, exchange).await {
         Ok(Ok(response)) => evaluate(&response),
-        Ok(Err(error)) => Err(format!("the request failed: {error}")),
-        Err(_) => Err(format!("none within {} s", RESPONSE_TIMEOUT.as_secs())),
+        Ok(Err(error)) => Err(anyhow!("the request failed: {error}")),
+        Err(_) => Err(anyhow!("none within {} s", RESPONSE_TIMEOUT.as_secs())),
     }
 }
 
-fn evaluate(response: &Parts) -> Result<(), String> {
+fn evaluate(response: &Parts) -> anyhow::Result<()> {
     let marks = response.headers.get_all("proxy-status");
     let is_from_proxy = marks.iter().any(|it| it.as_bytes().starts_with(b"swarmr"));
     let status = response.status;
     match status.as_u16() {
-        404 | 421 if is_from_proxy => Err("the node does not have the route yet".to_owned()),
-        502 => Err(format!(
+        404 | 421 if is_from_proxy => Err(anyhow!("the node does not have the route yet")),
+        502 => Err(anyhow!(
             "got {status}; does the container listen on that port?"
         )),
-        503 | 504 => Err(format!("got {status}")),
+        503 | 504 => Err(anyhow!("got {status}")),
         _ => Ok(()),
     }
 }
 
-async fn connect(addresses: &[String], port: u16) -> Result<TcpStream, String> {
+async fn connect(addresses: &[String], port: u16) -> anyhow::Result<TcpStream> {
     let mut reason = None;
     for address in addresses {
         let connecting = TcpStream::connect((address.as_str(), port));
@@ -77,23 +78,23 @@ async fn connect(addresses: &[String], port: u16) -> Result<TcpStream, String> {
             break;
         }
     }
-    Err(reason.unwrap_or_default())
+    bail!(reason.unwrap_or_default())
 }
 
 async fn get<S>(stream: S, url: &Uri) -> io::Result<Parts>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
-    let (mut sender, connection) = handshake.await.map_err(io::Error::other)?;
-    let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
     let request = Request::get(url.path())
         .header(HOST, url.authority().map_or("", |it| it.as_str()))
         .header(USER_AGENT, concat!("swarmr/", env!("CARGO_PKG_VERSION")))
         .body(String::new())
         .map_err(io::Error::other)?;
-    let response = sender.send_request(request).await;
-    Ok(response.map_err(io::Error::other)?.into_parts().0)
+    let spawn = |connection| AbortOnDropHandle::new(tokio::spawn(connection));
+    let (response, _connection) = http1::send(Box::new(stream), request, spawn)
+        .await
+        .map_err(io::Error::other)?;
+    Ok(response.into_parts().0)
 }
 
 #[cfg(test)]
@@ -169,7 +170,7 @@ mod tests {
         };
         let addresses = ["127.0.0.1".to_owned()];
         let (outcome, asked) = tokio::join!(request(&addresses, &url), server);
-        assert_eq!(outcome, Ok(()));
+        outcome.unwrap();
         assert!(asked.starts_with("GET / HTTP/1.1\r\n"), "{asked}");
     }
 }

@@ -93,12 +93,11 @@ pub(in crate::commands::service) struct ContainerLists {
     ulimit_rm: Vec<String>,
 }
 
-fn volume_pin(text: &str) -> Result<(String, bool), String> {
+fn volume_pin(text: &str) -> Result<(String, bool), &'static str> {
     let parsed = text
         .rsplit_once('=')
         .and_then(|(name, pin)| Some((name.to_owned(), pin.parse().ok()?)));
-    parsed
-        .ok_or_else(|| "expected a volume's name or mount target, then =true or =false".to_owned())
+    parsed.ok_or("expected a volume's name or mount target, then =true or =false")
 }
 
 /// Sets the pin option of the named volume mounts whose source or target is `volume`.

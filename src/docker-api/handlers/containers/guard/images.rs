@@ -1,8 +1,8 @@
 //! Authorization of requests that change the local engine's images.
 
 use crate::context::Api;
-use crate::http::error::ApiError;
-use crate::http::query::Query;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::Query;
 
 /// Authorizes a pull, import, load, tag or removal. `path` holds the segments of the request's path.
 pub(super) async fn change(

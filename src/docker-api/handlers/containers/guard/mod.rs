@@ -10,18 +10,18 @@ use std::time::Duration;
 use hyper::header::{CONTENT_TYPE, HeaderMap, UPGRADE};
 use hyper::{Method, Request, Response};
 use serde_json::Value;
-use swarmr_access::BodyCheck;
+use swarmr_api_types::route::endpoint::BodyCheck;
 use swarmr_api_types::uri::{encode, segments};
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::{ApiVersion, Query};
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_http_server::upload::Upload;
 use swarmr_spec::remote::ClientRole;
 
 use crate::Body;
 use crate::context::Api;
 use crate::engine::{Engine, EngineError};
-use crate::http::error::ApiError;
 use crate::http::lenient;
-use crate::http::query::{ApiVersion, Query};
-use crate::http::request::BufferedRequest;
-use crate::http::upload::Upload;
 
 /// Deadline for inspecting an object on an engine.
 const INSPECT_DEADLINE: Duration = Duration::from_secs(10);
@@ -209,6 +209,6 @@ pub(super) async fn inspect(engine: &Engine, path: &str) -> Result<Value, ApiErr
     let req = engine.ask(Method::GET, path, HeaderMap::new(), INSPECT_DEADLINE);
     match req.await? {
         (status, found) if status.is_success() => Ok(found),
-        (status, found) => Err(crate::http::error::engine_message(status, &found)),
+        (status, found) => Err(swarmr_http_server::error::engine_message(status, &found)),
     }
 }

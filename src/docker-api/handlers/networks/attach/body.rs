@@ -7,12 +7,12 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use serde_json::{Map, Value};
+use swarmr_http_server::error::ApiError;
 use swarmr_net::overlay::mac_of;
 use swarmr_protocol::attachment::ReservedAttachment;
 use swarmr_spec::engine_network::LABEL_REQUESTED_DNS;
 
 use crate::engine::versions::{copy_mac_address_to_container, is_primary};
-use crate::http::error::ApiError;
 use crate::http::json_path::{at, entry, object, text};
 
 const MODE: [&str; 2] = ["HostConfig", "NetworkMode"];

@@ -12,6 +12,10 @@ use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 use swarmr_api_types::uri::encode;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::{ApiVersion, Query};
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::attachment::{AttachError, ReservedAttachment};
 use swarmr_spec::RequestId;
 use swarmr_spec::network::is_nodes_own;
@@ -24,11 +28,8 @@ use super::engine::{ENGINE_DEADLINE, inspect, is_engine_network, pass_to_engine}
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::engine::versions::Gap;
-use crate::http::error::ApiError;
 use crate::http::json_path::{field, text};
-use crate::http::query::{ApiVersion, Query};
-use crate::http::request::BufferedRequest;
-use crate::http::{lenient, reply};
+use crate::http::lenient;
 
 /// From this version on, a container can be created on several networks, each with its own MAC
 /// address.
@@ -242,7 +243,7 @@ async fn connect_deferred(
                 .engine
                 .ask(Method::DELETE, &path, HeaderMap::new(), CHANGE_DEADLINE);
             removal.await?;
-            return Err(crate::http::error::engine_message(status, &message));
+            return Err(swarmr_http_server::error::engine_message(status, &message));
         }
     }
     Ok(())

@@ -1,0 +1,102 @@
+//! Lists the HTTP routes as a pure function of the state.
+
+use std::collections::BTreeMap;
+
+use crate::certificates::describe;
+use crate::status::name;
+use swarmr_api_types::http_route::{
+    BackendInfo, CertificateInfo, CertificateState, RouteInfo, RouteTarget,
+};
+use swarmr_spec::{ServiceId, Timestamp};
+use swarmr_state::State;
+use swarmr_state::assignment::{AssignedRoute, RouteBackend};
+
+/// Returns the routes in the order of their hosts and paths, without traffic. A route is listed,
+/// with all of its services, if `is_wanted` accepts one of them and the host. `now` is cluster time.
+pub fn list_routes(
+    state: &State,
+    now: Timestamp,
+    is_wanted: impl Fn(ServiceId, &str) -> bool,
+) -> Vec<RouteInfo> {
+    let Some(cluster) = state.cluster() else {
+        return Vec::new();
+    };
+    let mut groups: BTreeMap<(String, String), Vec<AssignedRoute>> = BTreeMap::new();
+    for assigned in state.assigned_routes() {
+        let key = (assigned.route.host(), assigned.route.pattern());
+        groups.entry(key).or_default().push(assigned);
+    }
+    let routes = groups.into_iter().filter_map(|((host, path), group)| {
+        let is_listed = group.iter().any(|it| is_wanted(it.service, &host));
+        // The services of a route agree on the options that matter here.
+        let route = &group.first().filter(|_| is_listed)?.route;
+        let source = route.certificate_source();
+        let certificate = source.map(|source| describe(state, &host, &source, now));
+        let mut problems = backend_problems(&group);
+        if route.redirects() {
+            problems.extend(certificate.as_ref().and_then(certificate_problem));
+        }
+        Some(RouteInfo {
+            url: cluster.spec.routing().url(route),
+            host,
+            path,
+            targets: group.iter().map(|it| target(state, it)).collect(),
+            certificate,
+            traffic: None,
+            problems,
+        })
+    });
+    routes.collect()
+}
+
+fn target(state: &State, assigned: &AssignedRoute) -> RouteTarget {
+    let backend = |backend: &RouteBackend| {
+        let task = state.task(backend.task)?;
+        let service = state.service_or_departed(task.service)?;
+        Some(BackendInfo {
+            task_id: backend.task,
+            name: format!("{}.{}", service.name(), task.slot),
+            node: name(state.node(backend.node)?).to_owned(),
+            address: format!("{}:{}", backend.address, backend.port(&assigned.route)?),
+            weight: backend.weight,
+        })
+    };
+    let mut backends: Vec<BackendInfo> = assigned.backends.iter().filter_map(backend).collect();
+    // Comparing lengths first puts web.2 before web.10.
+    backends.sort_by_cached_key(|backend| (backend.name.len(), backend.name.clone()));
+    RouteTarget {
+        service_id: assigned.service,
+        service_name: assigned.service_name.clone(),
+        route: assigned.route.clone(),
+        backends,
+        traffic: None,
+    }
+}
+
+fn backend_problems(group: &[AssignedRoute]) -> Vec<String> {
+    let receives = |it: &&AssignedRoute| it.route.weight != Some(0);
+    if !group.iter().any(|it| receives(&it)) {
+        return vec!["No service receives requests, because all weights are 0.".to_owned()];
+    }
+    // A service that scales to zero is started by the next request.
+    let is_down = |it: &&AssignedRoute| it.backends.is_empty() && !it.wakes;
+    let down = group.iter().filter(receives).filter(is_down);
+    down.map(|it| format!("Service {} has no task that is ready.", it.service_name))
+        .collect()
+}
+
+/// Explains why a host has no certificate that clients accept.
+fn certificate_problem(certificate: &CertificateInfo) -> Option<String> {
+    let what = match certificate.state {
+        CertificateState::Valid => return None,
+        // The renewal is failing, but the current certificate still works.
+        CertificateState::Failing if certificate.not_after.is_some() => return None,
+        CertificateState::Pending => "The certificate has not been issued yet",
+        CertificateState::Failing => "The host has no usable certificate",
+        CertificateState::Expired => "The certificate has expired",
+    };
+    Some(match &certificate.error {
+        Some(error) => format!("{what}: {}.", error.trim_end_matches('.')),
+        None => format!("{what}."),
+    })
+}

@@ -1,0 +1,74 @@
+//! The removal of volumes' data from their nodes.
+
+use std::time::Duration;
+
+use swarmr_protocol::volume::DeletionRequest;
+use swarmr_spec::NodeId;
+use swarmr_state::{ClusterVersion, Rejected, State};
+
+use tokio::time::timeout;
+
+use crate::request::RequestContext;
+
+/// How long a request waits for a node's new list of volumes to be replicated.
+const REPORTED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Has the nodes delete their copies of a volume whose removal has been committed.
+pub async fn remove_copies(
+    api: &RequestContext,
+    state: &State,
+    name: &str,
+    only: Option<NodeId>,
+    purges: bool,
+) -> Result<(), Rejected> {
+    let copies = state
+        .volume_copies(name)
+        .filter(|id| only.is_none_or(|only| only == *id));
+    let nodes: Vec<_> = copies.filter_map(|id| state.node(id)).cloned().collect();
+    let mut removed = Vec::new();
+    let mut errors = Vec::new();
+    for node in nodes {
+        let result = if !node.responds() {
+            Err("the node does not respond".to_owned())
+        } else if purges && node.description.level() >= ClusterVersion::FOURTH {
+            let request = DeletionRequest::RemoveNow {
+                name: name.to_owned(),
+            };
+            api.control.volume_deletion(node.id, request).await
+        } else {
+            api.control.remove_volume(node.id, name).await
+        };
+        match result {
+            Ok(()) => removed.push(node.id),
+            Err(error) => errors.push(format!("node {}: {error}", node.description.hostname)),
+        }
+    }
+    wait_until_unlisted(api, name, &removed).await;
+    if errors.is_empty() {
+        return Ok(());
+    }
+    Err(refused(
+        name,
+        format!("cannot remove it from {}", errors.join("; ")),
+    ))
+}
+
+/// Waits until the state no longer lists removed copies, so that a service which is created right
+/// afterwards is not bound to one of them. The nodes have confirmed the removal, so a timeout is no error.
+pub async fn wait_until_unlisted(api: &RequestContext, name: &str, nodes: &[NodeId]) {
+    wait_for_report(api, |state| {
+        !state.volume_copies(name).any(|it| nodes.contains(&it))
+    })
+    .await;
+}
+
+pub fn refused(name: &str, problem: String) -> Rejected {
+    let name = name.to_owned();
+    Rejected::Volume { name, problem }
+}
+
+pub async fn wait_for_report(api: &RequestContext, is_reported: impl Fn(&State) -> bool) {
+    let mut states = api.control.watch_state();
+    let reported = async { drop(states.wait_for(|state| is_reported(state)).await) };
+    let _ = timeout(REPORTED_WITHIN, reported).await;
+}

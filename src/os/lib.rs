@@ -1,0 +1,4 @@
+//! Files and processes, for the crates on both sides of `net`.
+
+pub mod file;
+pub mod subprocess;
