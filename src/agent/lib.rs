@@ -2,8 +2,8 @@
 //! The agent makes no scheduling decisions. It receives complete, versioned [`Assignment`]s through
 //! its `session` with the leader, and responds with [`TaskReport`]s. Without a manager it continues
 //! with its last assignment, even after a restart.
-//! Each task has a `worker`, which gets its next action from `task::step`, or from `task::pod`
-//! if it has several containers or probes, and performs it through the container runtime.
+//! Each task has a `worker`, which gets its next action from `task::step`, and performs it through
+//! the container runtime.
 //! `network` reconciles overlays, load balancing and DNS through the
 //! [`NetworkDriver`], and HTTP routes through the [`ProxyDriver`]. `node` monitors the engine and the
 //! host, `images` transfers images between nodes, `volumes` reports and transfers volumes, `usage`

@@ -26,8 +26,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::tunnel_keys::TunnelKeys;
+use crate::task::record::TaskRecord;
 use crate::task::status_table::TaskStatusTable;
-use crate::task::step::TaskRecord;
 
 /// The version of the directory layout. Any other version is rejected.
 const VERSION: &str = "1\n";

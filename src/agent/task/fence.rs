@@ -17,7 +17,7 @@ use swarmr_state::objects::fence::{ENDED_AFTER, PATIENCE};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::step::TaskRecord;
+use super::record::TaskRecord;
 use crate::network_driver::{NetworkDriver, NetworkError};
 
 /// Interval between expiry checks, which bounds how late expiry is noticed. See `swarmr_state::fence`
@@ -95,13 +95,8 @@ impl Fence {
         self.permit.subscribe()
     }
 
-    /// Registers a container to be killed when the lease expires. The caller may start the
-    /// container once this returns `Ok`.
-    pub(crate) async fn guard(&self, task: TaskId, container: &str) -> Result<(), NetworkError> {
-        self.guard_all(task, [container.to_owned()].into()).await
-    }
-
-    /// Like [`Self::guard`], for all containers of a task. They replace those registered before.
+    /// Registers the containers of a task to be killed when the lease expires, in place of those
+    /// registered before. The caller may start them once this returns `Ok`.
     pub(crate) async fn guard_all(
         &self,
         task: TaskId,

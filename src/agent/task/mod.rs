@@ -5,6 +5,7 @@ pub mod devices;
 pub(crate) mod fence;
 pub(crate) mod files;
 pub(crate) mod pod;
+pub(crate) mod record;
 pub(crate) mod status_table;
 pub(crate) mod step;
 pub(crate) mod values;

@@ -17,7 +17,7 @@ use swarmr_state::objects::task::{ContainerStatus, TaskDetail, TaskState};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
-use super::step::TaskRecord;
+use super::record::TaskRecord;
 
 #[derive(Debug)]
 pub(crate) struct TaskStatusTable {

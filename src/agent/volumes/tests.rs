@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::task::pod::record::{Instance, MemberRecord, PodRecord};
-use crate::task::step::TaskRecord;
+use crate::task::record::TaskRecord;
 
 struct Node {
     volumes: Arc<Volumes>,

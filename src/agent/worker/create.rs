@@ -1,21 +1,12 @@
-//! Creates a task's container, with its secrets, configs and API socket.
+//! Has the engine create a container, and handles the outcome.
 
-use std::sync::Arc;
-
-use swarmr_runtime::confinement::Confinement;
 use swarmr_runtime::container::DesiredContainer;
-use swarmr_runtime::{ContainerView, Phase, RuntimeError};
-use swarmr_state::objects::node::NodeDescription;
-use swarmr_state::objects::task::ContainerStatus;
+use swarmr_runtime::{ContainerView, RuntimeError};
 use tokio::time::Instant;
 
-use super::container::{desired_container, fields};
-use super::image::Image;
 use super::sockets::SocketError;
 use super::{VOLUME_RETRY, Worker};
 use crate::task::config::TaskConfig;
-use crate::task::files::{FileError, container_files};
-use crate::task::step::ObservedState;
 
 /// The result of a request to create a container.
 pub(super) enum Creation {
@@ -29,53 +20,6 @@ pub(super) enum Creation {
 }
 
 impl Worker {
-    pub(super) async fn create(&mut self, config: &Arc<TaskConfig>) {
-        let machine = self.shared.machine.borrow().clone();
-        let mut want = match desired_container(config, &machine, self.record.stage) {
-            Ok(want) => want,
-            Err(error) => return self.fail(error.to_string()),
-        };
-        if !self.volumes_are_ready(&want).await {
-            return;
-        }
-        let confinement = if want.spec.files().next().is_some() {
-            self.shared.runtime.confinement().await
-        } else {
-            Ok(Confinement::default())
-        };
-        let confinement = match confinement {
-            Ok(confinement) => confinement.in_mode(&want.host_config.userns_mode),
-            Err(error) => return self.create_failed(error).await,
-        };
-        match self.put_files(config, &machine, confinement, &mut want) {
-            Ok(()) => {}
-            Err(error @ FileError::Awaited { .. }) => {
-                self.explain(error.to_string());
-                return self.changed(None).await;
-            }
-            Err(error) => return self.fail(error.to_string()),
-        }
-        if let Image::Obtained(Some(name)) = &self.image {
-            want.spec.image.clone_from(name);
-        }
-        match self.submit(config, want).await {
-            Creation::Created(id) => {
-                self.record.container = Some(ContainerStatus {
-                    id: id.as_str().into(),
-                    ..ContainerStatus::default()
-                });
-                self.container = Some(id);
-                self.observed = ObservedState::Present(Phase::Created);
-                self.sweep_completed_inits().await;
-            }
-            Creation::Existing(view) => self.see(Some(view)),
-            Creation::NoImage(_) if self.image == Image::Unknown => self.image = Image::Missing,
-            Creation::NoImage(error) => self.fail(error.to_string()),
-            Creation::Refused(error) => self.fail(error),
-            Creation::Failed => {}
-        }
-    }
-
     /// Returns whether the container may use its volumes now. If not, reports why and waits a moment.
     pub(super) async fn volumes_are_ready(&mut self, want: &DesiredContainer) -> bool {
         let checked = self.shared.volumes.check_mounts(&want.spec.mounts).await;
@@ -116,20 +60,6 @@ impl Worker {
                 Creation::Failed
             }
         }
-    }
-
-    /// Puts the container's secrets and configs into memory and mounts them.
-    fn put_files(
-        &self,
-        config: &TaskConfig,
-        machine: &NodeDescription,
-        confinement: Confinement,
-        want: &mut DesiredContainer,
-    ) -> Result<(), FileError> {
-        let files = container_files(config, &want.spec, &fields(config, machine))?;
-        let mounts = self.shared.memory.put(self.task, &files, confinement);
-        want.spec.mounts.extend(mounts.map_err(FileError::memory)?);
-        Ok(())
     }
 
     /// Handles a name conflict: adopts the existing container if it is this task's, and fails

@@ -1,12 +1,10 @@
 //! Distinguishes a container that completed from one that exited with 0 because the engine stopped it.
 
-use swarmr_runtime::{ExitRecord, Phase, RuntimeError};
+use swarmr_runtime::{ExitRecord, RuntimeError};
 use swarmr_spec::{Nanos, Timestamp};
-use swarmr_state::assignment::DesiredPhase;
 
 use super::Worker;
 use crate::task::config::TaskConfig;
-use crate::task::step::{INTERRUPTED, ObservedState};
 
 /// Margin added to the stop grace period when an exit is attributed to a signal. A signal sent even
 /// longer before the exit, such as one to reload the configuration, is not counted as its cause.
@@ -27,25 +25,6 @@ impl Worker {
     pub(super) fn engine_epoch(&self) -> Option<u64> {
         let engine = self.shared.engine.borrow();
         engine.up.then_some(engine.epoch)
-    }
-
-    /// Marks a container that has exited with 0 as failed if the engine's shutdown stopped it.
-    pub(super) async fn check_exit(&mut self, config: &TaskConfig) {
-        let is_undecided =
-            matches!(
-                self.observed,
-                ObservedState::Present(Phase::Exited { code: 0, .. })
-            ) && !matches!(config.want, DesiredPhase::Stopped | DesiredPhase::Removed)
-                && !self.record.has_ended()
-                && self.record.stop_reason.is_none();
-        let Some(container) = self.container.clone().filter(|_| is_undecided) else {
-            return;
-        };
-        match self.was_interrupted(config, &container).await {
-            Ok(true) => self.give_up(INTERRUPTED),
-            Ok(false) => {}
-            Err(error) => self.retry_later(&error).await,
-        }
     }
 
     /// Returns whether the engine's shutdown stopped a container that has exited with 0. Fails only

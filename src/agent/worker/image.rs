@@ -1,5 +1,6 @@
 //! Obtains a task's image from this node's engine, from other nodes or from a registry.
 
+use anyhow::bail;
 use swarmr_runtime::RuntimeError;
 use swarmr_spec::extension::PullPolicy;
 use swarmr_spec::image::familiar;
@@ -10,16 +11,6 @@ use tokio::sync::watch;
 use super::{Shared, Worker};
 use crate::images::{DesiredImage, ImageFetcher, ObtainedImage};
 use crate::task::config::{DesiredTask, TaskConfig};
-
-/// The state of the current container's image.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Image {
-    Unknown,
-    Missing,
-    /// The image is present. Carries its name in the engine, if that differs from the service's
-    /// reference.
-    Obtained(Option<String>),
-}
 
 impl Shared {
     pub(crate) fn image_fetcher(&self) -> ImageFetcher {
@@ -34,16 +25,6 @@ impl Shared {
 }
 
 impl Worker {
-    /// Returns whether the image must be obtained before the container is created. A local image of
-    /// the same name is not enough, because it may be out of date or for another platform.
-    pub(super) fn needs_image(&self) -> bool {
-        match self.image {
-            Image::Unknown => self.shared.images.is_some(),
-            Image::Missing => true,
-            Image::Obtained(_) => false,
-        }
-    }
-
     /// Returns the error text of the task's status: `err`, or for a running task the warning about
     /// its ports or its image.
     pub(super) fn or_warning(&self, err: String) -> String {
@@ -55,39 +36,14 @@ impl Worker {
         }
     }
 
-    /// Returns whether a task with init containers waits for its predecessor, and has not obtained all its
-    /// images yet. One that is missing must show before that predecessor stops.
-    pub(super) fn has_images_to_prefetch(&self, config: &TaskConfig) -> bool {
-        config.want == DesiredPhase::Ready
-            && self.record.stage == 0
-            && config.init_at(self.prefetched_stage).is_some()
-    }
-
-    /// Obtains the image of the next stage that has not been prefetched.
-    pub(super) async fn prefetch(&mut self, config: &TaskConfig) {
-        let stage = self.prefetched_stage + 1;
-        let current = std::mem::replace(&mut self.image, Image::Missing);
-        let pulled = self
-            .pull(config, config.container_at(stage).image, None)
-            .await;
-        if matches!(
-            std::mem::replace(&mut self.image, current),
-            Image::Obtained(_)
-        ) {
-            self.prefetched_stage = stage;
-        }
-        if let Err(error) = pulled {
-            self.fail(error);
-        }
-    }
-
-    /// Tries to obtain an image. Returns only the errors that an immediate retry would not fix.
+    /// Tries to obtain an image. Returns `None` if the attempt should be repeated, and only the errors
+    /// that an immediate retry would not fix.
     pub(super) async fn pull(
         &mut self,
         config: &TaskConfig,
         reference: String,
         policy: Option<PullPolicy>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<Option<ObtainedImage>> {
         // Check for a usable local image first. That needs no registry credentials, so the task
         // need not wait for a manager to send them.
         if let Some(images) = self.shared.images.clone()
@@ -104,7 +60,7 @@ impl Worker {
                  store on disk"
             ));
             self.changed(None).await;
-            return Ok(());
+            return Ok(None);
         }
         let wanted = DesiredImage {
             service: config.service,
@@ -123,7 +79,7 @@ impl Worker {
                     self.explain(reason);
                 }
                 // A pull can be slow, so abandon it if the task should no longer run.
-                () = unwanted(&mut self.wanted, self.record.was_started()) => return Ok(()),
+                () = unwanted(&mut self.wanted, self.record.was_started()) => return Ok(None),
             }
         };
         self.finish_pull(&wanted.reference, result).await
@@ -133,22 +89,22 @@ impl Worker {
         &mut self,
         reference: &str,
         result: Result<ObtainedImage, RuntimeError>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<Option<ObtainedImage>> {
         match result {
-            Ok(ObtainedImage { name, warning }) => {
-                if let Some(warning) = warning {
+            Ok(image) => {
+                if let Some(warning) = &image.warning {
                     tracing::warn!(task = %self.task, "{warning}");
-                    self.image_warning = Some(warning);
+                    self.image_warning = Some(warning.clone());
                 }
-                self.image = Image::Obtained(name);
+                return Ok(Some(image));
             }
             Err(error @ RuntimeError::Unavailable(_)) => self.retry_later(&error).await,
             Err(error @ RuntimeError::Deadline { .. }) if self.may_retry() => {
                 self.retry_later(&error).await;
             }
-            Err(error) => return Err(pull_error(reference, &error)),
+            Err(error) => bail!(pull_error(reference, &error)),
         }
-        Ok(())
+        Ok(None)
     }
 }
 

@@ -1,8 +1,9 @@
-//! The worker of one task: a loop that gets the next action from [`step`], performs it and inspects
-//! the result.
-//! Each task has its own worker, so a hung call blocks no other task. All engine calls have
-//! deadlines, and the container is inspected after any call whose outcome is unknown.
-//! A task that needs more than one plain container is handed over to `pod`.
+//! The worker of one task. Each task has its own, so a hung call blocks no other task.
+//!
+//! `pod` has the loop that gets the next action from [`crate::task::step`] and performs it.
+//! [`Worker`] does what does not depend on the task's containers: it calls the engine, retries and
+//! reports. All engine calls have deadlines, and the containers are inspected after any call whose
+//! outcome is unknown.
 
 mod accept_drain;
 mod attachments;
@@ -13,7 +14,6 @@ mod exit;
 mod image;
 pub(crate) mod limit;
 pub(crate) mod memory;
-mod observe;
 mod pod;
 mod readiness;
 pub(crate) mod sockets;
@@ -26,7 +26,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_io::clock::Clock;
-use swarmr_runtime::{Health, ListedContainer, Phase, Runtime, RuntimeError};
+use swarmr_runtime::{
+    ContainerView, LABEL_CLUSTER, LABEL_TASK, ListedContainer, Runtime, RuntimeError,
+};
 use swarmr_spec::{ClusterId, TaskId};
 use swarmr_state::assignment::{Assignment, Stamp};
 use swarmr_state::objects::node::NodeDescription;
@@ -34,11 +36,9 @@ use swarmr_state::objects::task::TaskState;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use self::image::Image;
 use self::limit::Limit;
 use self::memory::Memory;
 use self::pod::PodWorker;
-use self::readiness::PortWait;
 use self::readiness::ReadinessCheck;
 use self::sockets::TaskSockets;
 use self::storage::TaskStorage;
@@ -48,13 +48,11 @@ use crate::images::{ImageCollector, Images};
 use crate::logs::RetainedLogs;
 use crate::network::progress::{Progress, Signals};
 use crate::node::engine::EngineState;
-use crate::task::config::{DesiredTask, SANDBOX, TaskConfig, stage_of};
+use crate::task::config::{DesiredTask, SANDBOX, stage_of};
 use crate::task::fence::{Fence, Permit};
-use crate::task::pod::is_pod;
+use crate::task::record::TaskRecord;
 use crate::task::status_table::TaskStatusTable;
-use crate::task::step::{
-    Init, NetworksReady, ObservedState, StatusUpdate, Step, StepInput, TaskRecord, step,
-};
+use crate::task::step::StatusUpdate;
 use crate::volumes::Volumes;
 
 /// Initial and maximum backoff after a transient failure.
@@ -104,18 +102,13 @@ pub(crate) struct Worker {
     /// Incremented on each engine event for the container.
     nudges: watch::Receiver<u64>,
     permit: watch::Receiver<Permit>,
-    /// The container's ID, or its name until the ID is known.
-    container: Option<String>,
-    /// Completed init containers that are not removed yet. Each is kept until the next container is
-    /// created, so that a restarted agent knows that it has run.
+    /// Containers that are to be removed, from the last to the first.
     leftovers: Vec<String>,
-    observed: ObservedState,
+    /// An event or a call may have changed the containers since they were last inspected.
+    needs_inspection: bool,
     record: TaskRecord,
-    image: Image,
     /// Why an image of this task may differ from the requested one.
     image_warning: Option<String>,
-    /// The last stage whose image was obtained before the first init container was created.
-    prefetched_stage: u32,
     timeouts: u32,
     /// The epoch of the engine connection during which the container was last known to run.
     running_in: Option<u64>,
@@ -124,42 +117,23 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Creates a worker. `listed` holds the task's existing containers: the current one, and
-    /// possibly the init container before it.
     pub(crate) fn new(
         shared: Shared,
         task: TaskId,
         wanted: watch::Receiver<DesiredTask>,
         nudges: watch::Receiver<u64>,
-        mut listed: Vec<ListedContainer>,
     ) -> Self {
-        let mut record = shared
-            .statuses
-            .record_of(task)
-            .unwrap_or_else(|| TaskRecord::new(shared.clock.now()));
-        // The containers of an orphan are stopped from the end, and its sandbox must be the last.
-        listed.sort_by_key(|it| (!it.name.ends_with(SANDBOX), stage_of(&it.name)));
-        let newest = listed.pop();
-        if let Some(newest) = &newest {
-            record.stage = stage_of(&newest.name);
-        }
-        let container = newest.map(|newest| newest.id);
+        let saved = shared.statuses.record_of(task);
         Self {
-            leftovers: listed.into_iter().map(|previous| previous.id).collect(),
-            observed: match container {
-                Some(_) => ObservedState::Unknown,
-                None => ObservedState::Absent,
-            },
+            record: saved.unwrap_or_else(|| TaskRecord::new(shared.clock.now())),
             permit: shared.fence.permit(),
             shared,
             task,
             wanted,
             nudges,
-            container,
-            record,
-            image: Image::Unknown,
+            leftovers: Vec::new(),
+            needs_inspection: true,
             image_warning: None,
-            prefetched_stage: 0,
             timeouts: 0,
             running_in: None,
             backoff: Backoff::new(RETRY.0, RETRY.1),
@@ -167,54 +141,41 @@ impl Worker {
         }
     }
 
-    /// Runs until the task is no longer assigned and its containers are removed.
-    pub(crate) async fn run(mut self) -> TaskId {
+    /// Runs until the task is no longer assigned and its containers are removed. `listed` holds those
+    /// that exist already.
+    pub(crate) async fn run(mut self, mut listed: Vec<ListedContainer>) -> TaskId {
+        // The containers of an orphan are stopped from the end, and its sandbox must be the last.
+        listed.sort_by_key(|it| (!it.name.ends_with(SANDBOX), stage_of(&it.name)));
+        let mut needs_drain = listed.iter().any(|it| it.running);
         loop {
-            self.take_nudges();
             let wanted = self.wanted.borrow_and_update().clone();
-            if let DesiredTask::Assigned(config) = &wanted
-                && is_pod(config)
-            {
-                return Box::pin(PodWorker::new(self, config.clone()).run()).await;
+            if let DesiredTask::Assigned(config) = wanted {
+                return Box::pin(PodWorker::new(self, config, listed).run()).await;
             }
-            let networks = match &wanted {
-                DesiredTask::Assigned(config) => {
-                    self.shared.progress.borrow_and_update().ready_for(config)
-                }
-                DesiredTask::Gone => NetworksReady::Ready,
-            };
-            let init = match &wanted {
-                DesiredTask::Assigned(config) => init(config, self.record.stage),
-                DesiredTask::Gone => None,
-            };
-            let permit = if wanted.is_strict() {
-                *self.permit.borrow_and_update()
-            } else {
-                Permit::Granted
-            };
-            let next = step(&StepInput {
-                init,
-                permit,
-                want: wanted.want(),
-                delayed: wanted.is_delayed(),
-                observed: &self.observed,
-                record: &self.record,
-                networks: &networks,
-                image_missing: self.needs_image(),
-                open: self.readiness.is_done(),
-            });
-            tracing::trace!(task = %self.task, ?next, "step");
-            if next == Step::Forget && self.forget().await {
+            if std::mem::take(&mut needs_drain) {
+                self.drain().await;
+            }
+            self.leftovers = listed.iter().map(|it| it.id.clone()).collect();
+            if self.forget().await {
+                self.shared.signals.released.notify_one();
                 return self.task;
             }
-            self.take(next, &wanted).await;
+            // The task may be assigned again before the next attempt.
+            listed.truncate(std::mem::take(&mut self.leftovers).len());
         }
+    }
+
+    /// Returns whether a container belongs to this task. Only the labels prove that, not the name.
+    fn is_ours(&self, view: &ContainerView) -> bool {
+        let label = |name, value: String| view.labels.get(name) == Some(&value);
+        label(LABEL_TASK, self.task.to_string())
+            && label(LABEL_CLUSTER, self.shared.cluster.to_string())
     }
 
     fn take_nudges(&mut self) {
         if self.nudges.has_changed().unwrap_or(false) {
             self.nudges.mark_unchanged();
-            self.observed = ObservedState::Unknown;
+            self.needs_inspection = true;
         }
     }
 
@@ -228,78 +189,6 @@ impl Worker {
         self.shared.fence.release(self.task);
         self.shared.statuses.remove(self.task);
         true
-    }
-
-    async fn take(&mut self, next: Step, wanted: &DesiredTask) {
-        let config = match wanted {
-            DesiredTask::Assigned(config) => Some(config),
-            DesiredTask::Gone => None,
-        };
-        match (next, config) {
-            (Step::Observe, _) => self.observe(wanted).await,
-            (Step::Report(update), _) => self.report(update),
-            (Step::Delay, Some(config)) => self.delay(config).await,
-            (Step::Pull, Some(config)) => {
-                let image = config.container_at(self.record.stage).image;
-                if let Err(error) = self.pull(config, image, None).await {
-                    self.fail(error);
-                }
-            }
-            (Step::Create, Some(config)) if self.has_images_to_prefetch(config) => {
-                self.prefetch(config).await
-            }
-            (Step::Create, Some(config)) => self.create(config).await,
-            (Step::Start, _) => self.start(wanted.is_strict()).await,
-            (Step::Advance, Some(config)) => self.advance(config),
-            (Step::Listen, Some(config)) => {
-                // A passing health check overrides the check of published ports.
-                let within = match &self.observed {
-                    ObservedState::Present(Phase::Running(Health::Healthy)) => Duration::ZERO,
-                    _ => self.shared.listen_within,
-                };
-                self.listen(
-                    config,
-                    PortWait {
-                        published: within,
-                        waits_for_routes: true,
-                    },
-                )
-                .await;
-            }
-            (Step::GiveUp(stop_reason), _) => self.give_up(stop_reason),
-            (Step::Stop, _) => self.stop(config.map(Arc::as_ref)).await,
-            (Step::Remove, _) => self.remove().await,
-            (Step::Wait(reason), _) => {
-                self.backoff.reset();
-                self.explain(reason.unwrap_or_default());
-                self.changed(None).await;
-            }
-            // `Forget` is handled by `run`, and the other steps occur only for assigned tasks.
-            (
-                Step::Forget
-                | Step::Delay
-                | Step::Pull
-                | Step::Create
-                | Step::Listen
-                | Step::Advance,
-                _,
-            ) => {}
-        }
-    }
-
-    /// Moves on to the next container after an init container has completed.
-    fn advance(&mut self, config: &TaskConfig) {
-        self.leftovers.extend(self.container.take());
-        self.record.stage += 1;
-        self.record.container = None;
-        self.record.err.clear();
-        if config.init_at(self.record.stage).is_none() {
-            self.record.message = "preparing".to_owned();
-        }
-        self.image = Image::Unknown;
-        self.timeouts = 0;
-        self.observed = ObservedState::Absent;
-        self.shared.statuses.put(self.task, &self.record);
     }
 
     fn report(&mut self, update: StatusUpdate) {
@@ -359,20 +248,6 @@ impl Worker {
         });
     }
 
-    async fn start(&mut self, strict: bool) {
-        let Some(container) = self.container.clone() else {
-            self.observed = ObservedState::Unknown;
-            return;
-        };
-        if strict && let Err(error) = self.shared.fence.guard(self.task, &container).await {
-            let error = RuntimeError::Unguarded(error.to_string());
-            return self.retry_later(&error).await;
-        }
-        if let Err(error) = self.start_container(&container).await {
-            self.fail(error.to_string());
-        }
-    }
-
     /// Starts a container. Returns only the errors that a retry would not fix.
     async fn start_container(&mut self, container: &str) -> Result<(), RuntimeError> {
         let runtime = self.shared.runtime.clone();
@@ -381,9 +256,9 @@ impl Worker {
             Ok(()) => {
                 self.backoff.reset();
                 self.running_in = self.engine_epoch();
-                self.observed = ObservedState::Unknown;
+                self.needs_inspection = true;
             }
-            Err(RuntimeError::NoSuchContainer(_)) => self.observed = ObservedState::Unknown,
+            Err(RuntimeError::NoSuchContainer(_)) => self.needs_inspection = true,
             Err(error @ RuntimeError::Unavailable(_)) => self.retry_later(&error).await,
             Err(error @ (RuntimeError::NoSuchNetwork(_) | RuntimeError::Deadline { .. }))
                 if self.may_retry() =>
@@ -418,7 +293,7 @@ impl Worker {
         {
             self.explain(error.to_string());
         }
-        self.observed = ObservedState::Unknown;
+        self.needs_inspection = true;
         let until = Instant::now() + self.backoff.pause();
         self.changed(Some(until)).await;
     }
@@ -429,22 +304,12 @@ impl Worker {
         let is_strict = self.wanted.borrow().is_strict();
         tokio::select! {
             Ok(()) = self.wanted.changed() => {}
-            Ok(()) = self.nudges.changed() => self.observed = ObservedState::Unknown,
+            Ok(()) = self.nudges.changed() => self.needs_inspection = true,
             Ok(()) = self.shared.progress.changed(), if watches_networks => {}
             Ok(()) = self.permit.changed(), if is_strict => {}
             () = sleep_until(until) => {}
         }
     }
-}
-
-/// Returns the init container that runs at `stage`, if any.
-fn init(config: &TaskConfig, stage: u32) -> Option<Init<'_>> {
-    let init = config.init_at(stage)?;
-    Some(Init {
-        name: &init.name,
-        place: stage + 1,
-        total: config.inits().len(),
-    })
 }
 
 async fn sleep_until(instant: Option<Instant>) {

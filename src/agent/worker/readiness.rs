@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use super::Worker;
 use crate::backoff::Backoff;
 use crate::task::config::TaskConfig;
-use crate::task::step::ObservedState;
 
 /// Initial and maximum poll interval.
 const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
@@ -186,7 +185,7 @@ impl Worker {
             }
             Readiness::Unseen { until } => {
                 self.changed(Some(until)).await;
-                self.observed = ObservedState::Unknown;
+                self.needs_inspection = true;
             }
             Readiness::Closed { reason, until } => {
                 self.report_open_ports(config);

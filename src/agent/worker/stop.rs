@@ -8,8 +8,6 @@ use swarmr_state::assignment::Stamp;
 use super::accept_drain::let_accept;
 use super::{Shared, Worker};
 use crate::network::progress::Progress;
-use crate::task::config::TaskConfig;
-use crate::task::step::ObservedState;
 
 /// The stop grace period of a container whose task is no longer assigned.
 pub(super) const ORPHAN_GRACE: Duration = Duration::from_secs(10);
@@ -18,20 +16,6 @@ pub(super) const ORPHAN_GRACE: Duration = Duration::from_secs(10);
 const TABLES_WITHIN: Duration = Duration::from_secs(10);
 
 impl Worker {
-    pub(super) async fn stop(&mut self, config: Option<&TaskConfig>) {
-        let grace = config.map_or(ORPHAN_GRACE, |config| {
-            let spec = &config.spec.task_template.container_spec;
-            spec.stop_grace_period().to_std()
-        });
-        let Some(container) = self.container.clone() else {
-            self.observed = ObservedState::Unknown;
-            return;
-        };
-        self.drain().await;
-        let stopped = self.shared.runtime.stop(&container, grace).await;
-        self.stopped(stopped).await;
-    }
-
     /// Lets the connections that are on their way arrive, unless the task is being stopped because
     /// it has failed or is fenced.
     pub(super) async fn drain(&mut self) {
@@ -51,9 +35,7 @@ impl Worker {
     /// Handles the result of a call that stops a container.
     pub(super) async fn stopped(&mut self, result: Result<(), RuntimeError>) {
         match result {
-            Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {
-                self.observed = ObservedState::Unknown
-            }
+            Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => self.needs_inspection = true,
             Err(error) => self.retry_later(&error).await,
         }
     }
@@ -79,22 +61,6 @@ impl Worker {
         let _ = tokio::time::timeout(TABLES_WITHIN, in_force).await;
     }
 
-    pub(super) async fn remove(&mut self) {
-        let Some(container) = self.container.clone() else {
-            self.observed = ObservedState::Unknown;
-            return;
-        };
-        match self.shared.logs.remove_container(&container).await {
-            Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {
-                self.container = None;
-                self.observed = ObservedState::Absent;
-                self.shared.fence.release(self.task);
-                self.shared.signals.released.notify_one();
-            }
-            Err(error) => self.retry_later(&error).await,
-        }
-    }
-
     pub(super) async fn sweep(&mut self) -> Result<(), RuntimeError> {
         while let Some(container) = self.leftovers.last() {
             let stopped = self.shared.runtime.stop(container, ORPHAN_GRACE).await;
@@ -108,14 +74,5 @@ impl Worker {
             };
         }
         Ok(())
-    }
-
-    /// Removes completed init containers, once the task's next container exists.
-    pub(super) async fn sweep_completed_inits(&mut self) {
-        if matches!(self.observed, ObservedState::Present(_))
-            && let Err(error) = self.sweep().await
-        {
-            tracing::warn!(task = %self.task, %error, "cannot remove an init container yet");
-        }
     }
 }

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Shared, Worker};
 use crate::node::engine::{EngineState, EngineUpdate};
 use crate::task::config::{DesiredTask, TaskConfig, task_configs};
-use crate::task::step::TaskRecord;
+use crate::task::record::TaskRecord;
 
 pub(crate) struct Supervisor {
     pub(crate) shared: Shared,
@@ -204,9 +204,11 @@ impl Supervisor {
             task,
             wanted.subscribe(),
             nudges.subscribe(),
-            containers.unwrap_or_default(),
         );
-        let id = workers.running.spawn(worker.run()).id();
+        let id = workers
+            .running
+            .spawn(worker.run(containers.unwrap_or_default()))
+            .id();
         workers.handles.insert(task, Handle { wanted, nudges, id });
     }
 }

@@ -1,8 +1,6 @@
-//! Pods: tasks with several containers, in-place restarts, probes, hooks or storage that the agent
-//! prepares. This module lists their containers. `order` chooses the next action, `restart` applies
-//! the restart policy, and `record` is the state that survives the agent.
+//! The containers of a task, which together are its pod. `restart` applies the restart policy to
+//! them, and `record` is their state that survives the agent.
 
-pub(crate) mod order;
 pub(crate) mod record;
 pub(crate) mod restart;
 
@@ -66,8 +64,9 @@ pub(crate) fn fs_group(spec: &ServiceSpec) -> Option<u32> {
     spec.swarmr.as_ref()?.fs_group
 }
 
-/// Returns whether a task needs more than a plain worker does.
-pub(crate) fn is_pod(config: &TaskConfig) -> bool {
+/// Returns whether a task is plain: it runs one container at a time, without probes, hooks or storage
+/// that the agent prepares. Such a task is labelled, saved and reported in the format of level 1.
+pub(crate) fn is_plain(config: &TaskConfig) -> bool {
     let spec = &config.spec;
     let has_options = |options: &ContainerOptions| {
         let probes = [
@@ -89,7 +88,7 @@ pub(crate) fn is_pod(config: &TaskConfig) -> bool {
     });
     // While the node can still be downgraded, a subpath is left to the engine, because an older
     // agent would take the sandbox for the task's container.
-    is_extended || (config.level >= ClusterVersion::THIRD && Sandbox::of(spec).is_some())
+    !is_extended && (config.level < ClusterVersion::THIRD || Sandbox::of(spec).is_none())
 }
 
 /// Returns whether any container of the task can read a secret.

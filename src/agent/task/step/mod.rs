@@ -1,87 +1,46 @@
 //! Chooses a task's next action, as a pure function of its desired, observed and reported state.
 //!
-//! A worker calls [`step`], performs the action, inspects the container and repeats. [`TaskRecord`] is
-//! the only persistent state, so a worker that restarts after a crash continues where the previous
-//! one stopped.
+//! Containers start in their listed order, and an init container or a sidecar holds back those after
+//! it. The main container and its peers stop first, then the sidecars in reverse, then the sandbox.
 
 use std::borrow::Cow;
 
-use serde::{Deserialize, Serialize};
-use swarmr_runtime::{Health, Phase};
-use swarmr_spec::Timestamp;
+use swarmr_spec::extension::ContainerRole;
 use swarmr_state::assignment::DesiredPhase;
-use swarmr_state::objects::task::{ContainerStatus, EVICTED, PREPARED, TaskState};
+use swarmr_state::objects::task::{PREPARED, TaskState};
 
-use super::fence::Permit;
-use super::pod::record::PodRecord;
+use crate::task::fence::Permit;
+use crate::task::record::TaskRecord;
 
-/// A task's reported status, and the state that must survive an agent restart.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TaskRecord {
-    pub(crate) state: TaskState,
-    pub(crate) at: Timestamp,
-    pub(crate) message: String,
-    pub(crate) err: String,
-    pub(crate) container: Option<ContainerStatus>,
-    /// Why the container was stopped although it should have been running.
-    #[serde(default, rename = "fate")]
-    pub(crate) stop_reason: Option<String>,
-    /// Number of completed init containers. After an agent restart, the engine's container list
-    /// overrides this value; a completed init container is kept for that purpose until the next
-    /// container is created.
-    #[serde(default)]
-    pub(crate) stage: u32,
-    /// When the engine last sent the container a signal, or the host began to shut down. Only the
-    /// copy in `TaskStatusTable` is kept up to date.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) signalled_at: Option<Timestamp>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) pod: Option<Box<PodRecord>>,
-    /// A pod with a `stop_reason` ends as rejected instead of failed, because it could not be prepared.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_rejected: bool,
-}
+/// The error of a strict service's task that is stopped because the lease expired.
+const LEASE_EXPIRED: &str =
+    "fenced: no contact with a leader for 10 s, and the task must not run twice";
+/// The reason that a strict service's task waits for a lease.
+const AWAITING_LEASE: &str =
+    "waiting for a lease from the leader, because the task must not run twice";
+const SANDBOX_DIED: &str = "the task's sandbox container stopped";
 
-impl TaskRecord {
-    pub(crate) fn new(at: Timestamp) -> Self {
-        Self {
-            state: TaskState::Assigned,
-            at,
-            message: "assigned".to_owned(),
-            err: String::new(),
-            container: None,
-            stop_reason: None,
-            stage: 0,
-            signalled_at: None,
-            pod: None,
-            is_rejected: false,
-        }
-    }
-
-    pub(crate) fn has_ended(&self) -> bool {
-        self.state > TaskState::Running
-    }
-
-    pub(crate) fn is_evicted(&self) -> bool {
-        self.stop_reason
-            .as_ref()
-            .is_some_and(|it| it.starts_with(EVICTED))
-    }
-
-    /// Returns whether a container was started for the task. If so, the task must not be started
-    /// again.
-    pub(crate) fn was_started(&self) -> bool {
-        self.state >= TaskState::Starting
-    }
-}
-
-/// The observed state of a task's container.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum ObservedState {
-    /// Not inspected yet, or invalidated by a later event.
-    Unknown,
-    Absent,
-    Present(Phase),
+/// All inputs of a step.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StepInput<'a> {
+    /// The desired state, or `None` if the task is no longer assigned.
+    pub(crate) want: Option<DesiredPhase>,
+    /// The task's restart delay has not elapsed.
+    pub(crate) delayed: bool,
+    pub(crate) record: &'a TaskRecord,
+    pub(crate) networks: &'a NetworksReady,
+    pub(crate) permit: Permit,
+    pub(crate) sandbox: SandboxState,
+    pub(crate) members: &'a [MemberState<'a>],
+    /// Whether the wait for the published ports has ended.
+    pub(crate) listens: bool,
+    /// Whether any container of the task is left on the engine.
+    pub(crate) has_containers: bool,
+    /// Whether the main container and its peers may finish after one of them has failed for good, as
+    /// in Kubernetes.
+    pub(crate) outlives_failures: bool,
+    /// The task's status has no detail for each container, so its error must say everything.
+    pub(crate) is_plain: bool,
 }
 
 /// The readiness of the networks that one task needs.
@@ -96,59 +55,6 @@ pub(crate) enum NetworksReady {
     Ready,
 }
 
-/// All inputs of a step.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct StepInput<'a> {
-    /// The desired state, or `None` if the task is no longer assigned.
-    pub(crate) want: Option<DesiredPhase>,
-    /// The restart delay has not elapsed.
-    pub(crate) delayed: bool,
-    pub(crate) observed: &'a ObservedState,
-    pub(crate) record: &'a TaskRecord,
-    pub(crate) networks: &'a NetworksReady,
-    /// Whether this node may run the task. Always granted unless its service is strict.
-    pub(crate) permit: Permit,
-    /// The image has yet to be obtained.
-    pub(crate) image_missing: bool,
-    /// Whether the application listens on its published ports, or the wait for that has ended.
-    pub(crate) open: bool,
-    /// Set if the observed container, or the next one to create, is an init container.
-    pub(crate) init: Option<Init<'a>>,
-}
-
-/// Identifies one of a task's init containers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Init<'a> {
-    pub(crate) name: &'a str,
-    /// Its position, starting at 1.
-    pub(crate) place: u32,
-    pub(crate) total: usize,
-}
-
-/// The next action for a task.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Step {
-    Observe,
-    Report(StatusUpdate),
-    /// Wait for the restart delay before preparing anything.
-    Delay,
-    Pull,
-    Create,
-    Start,
-    /// Move on to the next container, because the init container has completed.
-    Advance,
-    /// Check whether the application listens on its published ports.
-    Listen,
-    Stop,
-    /// Stop the container although it should be running, for this reason.
-    GiveUp(&'static str),
-    Remove,
-    /// Wait until something changes. Carries the reason, if it should be reported.
-    Wait(Option<String>),
-    /// End the worker, because the task is no longer assigned and its container has been removed.
-    Forget,
-}
-
 /// A new task status to report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StatusUpdate {
@@ -158,16 +64,238 @@ pub(crate) struct StatusUpdate {
     pub(crate) err: String,
 }
 
-/// The error of a strict service's task that is stopped because the lease expired.
-pub(crate) const LEASE_EXPIRED: &str =
-    "fenced: no contact with a leader for 10 s, and the task must not run twice";
-/// The error of a task that failed although its container exited with 0.
-pub(crate) const INTERRUPTED: &str = "stopped by a shutdown or restart of the container engine";
-/// The error of a container that is stopped because of the engine's health check.
-pub(crate) const UNHEALTHY: &str = "unhealthy container";
-/// The reason that a strict service's task waits for a lease.
-pub(crate) const AWAITING_LEASE: &str =
-    "waiting for a lease from the leader, because the task must not run twice";
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SandboxState {
+    Unneeded,
+    Absent,
+    Created,
+    Running,
+    Dead,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct MemberState<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) role: ContainerRole,
+    pub(crate) wait_for: &'a [String],
+    pub(crate) status: Status,
+    pub(crate) has_run: bool,
+    /// Why it is not ready, or why it failed.
+    pub(crate) reason: Cow<'a, str>,
+}
+
+/// The state of one position in a pod.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Status {
+    NeedsImage,
+    /// It cannot be created now, such as for lack of a secret.
+    Blocked,
+    Absent,
+    Created,
+    /// It runs, but its hooks, its startup probe or the engine's health check have yet to pass.
+    Starting,
+    Unready,
+    Ready,
+    /// It runs, but has failed a check and must be stopped.
+    Doomed,
+    Stopping,
+    /// It has exited, and its restart delay has not elapsed.
+    BackingOff,
+    RestartDue,
+    Succeeded,
+    Failed,
+}
+
+/// The next action for a task. Numbers are positions of its containers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Step {
+    Report(StatusUpdate),
+    Delay,
+    Pull(usize),
+    CreateSandbox,
+    StartSandbox,
+    Create(usize),
+    Start(usize),
+    /// Make way for a new container in the place of one that has exited.
+    Restart(usize),
+    /// Check whether the application listens on its published ports.
+    Listen,
+    /// Begin to stop a container, without waiting for it.
+    Stop(usize, StopKind),
+    StopSandbox,
+    /// End the task although it should be running, with this error.
+    GiveUp(String),
+    Remove,
+    /// Wait until something changes. Carries the reason, if it should be reported.
+    Wait(Option<String>),
+    Forget,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StopKind {
+    /// The rest of the task keeps running.
+    Alone,
+    /// The task ends, and its containers share one grace period.
+    InOrder,
+    /// The task has lost its lease or its network, so there is no order and there are no hooks.
+    AtOnce,
+}
+
+impl Status {
+    const fn runs(self) -> bool {
+        matches!(
+            self,
+            Self::Starting | Self::Unready | Self::Ready | Self::Doomed | Self::Stopping
+        )
+    }
+}
+
+impl MemberState<'_> {
+    /// Returns the reason, with the container's name unless it is the main one.
+    pub(crate) fn explained(&self) -> String {
+        let Self { name, reason, .. } = self;
+        match self.role {
+            ContainerRole::Main => reason.to_string(),
+            ContainerRole::Init => format!("init container {name}: {reason}"),
+            ContainerRole::Sidecar | ContainerRole::Peer => format!("container {name}: {reason}"),
+        }
+    }
+
+    const fn is_application(&self) -> bool {
+        matches!(self.role, ContainerRole::Main | ContainerRole::Peer)
+    }
+
+    /// Returns whether the containers after this one have to wait for it.
+    const fn holds_back(&self) -> bool {
+        match self.role {
+            ContainerRole::Init => !matches!(self.status, Status::Succeeded),
+            ContainerRole::Sidecar => !matches!(self.status, Status::Unready | Status::Ready),
+            ContainerRole::Main | ContainerRole::Peer => false,
+        }
+    }
+}
+
+impl<'a> StepInput<'a> {
+    /// Returns whether the task's containers are being stopped for good.
+    pub(crate) fn is_ending(&self) -> bool {
+        let mut application = self.members.iter().filter(|it| it.is_application());
+        let has_completed = application.all(|it| it.status == Status::Succeeded);
+        !self.is_wanted()
+            || self.record.has_ended()
+            || self.record.stop_reason.is_some()
+            || has_completed
+    }
+
+    /// Returns the first container that keeps the task from being ready.
+    pub(crate) fn first_unready(&self) -> Option<&'a MemberState<'a>> {
+        let mut active = self.active().map(|(_, member)| member);
+        active.find(|it| match it.role {
+            ContainerRole::Init => it.holds_back(),
+            _ => it.status != Status::Ready,
+        })
+    }
+
+    fn is_wanted(&self) -> bool {
+        match self.want {
+            Some(DesiredPhase::Ready | DesiredPhase::Running) => true,
+            // A task that never received traffic has nothing to drain.
+            Some(DesiredPhase::Draining) => self.record.was_started() || self.has_main_run(),
+            Some(DesiredPhase::Stopped | DesiredPhase::Removed) | None => false,
+        }
+    }
+
+    /// Returns whether the task has done all that it can before it is allowed to start.
+    fn is_held(&self) -> bool {
+        self.want == Some(DesiredPhase::Ready)
+            && self.find(Status::NeedsImage).is_none()
+            && self.find(Status::Blocked).is_none()
+            && (self.sandbox == SandboxState::Created || self.find(Status::Created).is_some())
+    }
+
+    fn has_main_run(&self) -> bool {
+        let mut members = self.members.iter();
+        members.any(|it| it.role == ContainerRole::Main && it.has_run)
+    }
+
+    /// Returns the position of the last container that has run. Those before it have let it start,
+    /// whatever has become of them since.
+    fn frontier(&self) -> usize {
+        self.members.iter().rposition(|it| it.has_run).unwrap_or(0)
+    }
+
+    /// Returns the containers, except for the init containers that are known to have completed.
+    fn active(&self) -> impl Iterator<Item = (usize, &'a MemberState<'a>)> + use<'a> {
+        let frontier = self.frontier();
+        let members = self.members.iter().enumerate();
+        members
+            .filter(move |(position, it)| it.role != ContainerRole::Init || *position >= frontier)
+    }
+
+    fn find(&self, status: Status) -> Option<(usize, &'a MemberState<'a>)> {
+        self.active().find(|(_, member)| member.status == status)
+    }
+
+    /// Returns the container whose failure ends the task now.
+    fn fatal_failure(&self) -> Option<&'a MemberState<'a>> {
+        let (_, failed) = self.find(Status::Failed)?;
+        let mut application = self.members.iter().filter(|it| it.is_application());
+        let has_finished =
+            application.all(|it| matches!(it.status, Status::Succeeded | Status::Failed));
+        (has_finished || !self.outlives_failures || !failed.is_application()).then_some(failed)
+    }
+
+    /// Returns whether a container that `member` waits for is neither ready nor complete.
+    fn keeps_waiting(&self, member: &MemberState<'_>) -> bool {
+        self.members.iter().any(|other| {
+            member.wait_for.iter().any(|name| name == other.name)
+                && !matches!(other.status, Status::Ready | Status::Succeeded)
+        })
+    }
+
+    /// Returns the place of an init container among the others, such as `1 of 2`.
+    fn place_of(&self, init: &MemberState<'_>) -> String {
+        let inits = || {
+            self.members
+                .iter()
+                .filter(|it| it.role == ContainerRole::Init)
+        };
+        let earlier = inits().take_while(|it| it.name != init.name).count();
+        format!("{} of {}", earlier + 1, inits().count())
+    }
+
+    /// Returns `step` if the engine has the task's networks.
+    fn creating(&self, step: Step) -> Step {
+        match self.networks {
+            NetworksReady::Missing(reason) if self.record.state < TaskState::Running => {
+                Step::Wait(reason.clone())
+            }
+            _ => step,
+        }
+    }
+
+    /// Returns `step` if the task's networks are in effect.
+    fn connected(&self, step: Step) -> Step {
+        match self.networks {
+            NetworksReady::Missing(reason) | NetworksReady::Behind(reason)
+                if self.record.state < TaskState::Running =>
+            {
+                Step::Wait(reason.clone())
+            }
+            _ => step,
+        }
+    }
+
+    /// Returns `step` if a container may be started.
+    fn starting(&self, step: Step) -> Step {
+        if self.want == Some(DesiredPhase::Ready) {
+            return Step::Wait(None);
+        }
+        self.connected(match self.permit {
+            Permit::Granted => step,
+            Permit::Awaited | Permit::Lost => Step::Wait(Some(AWAITING_LEASE.to_owned())),
+        })
+    }
+}
 
 fn report(state: TaskState, message: impl Into<Cow<'static, str>>) -> Step {
     Step::Report(StatusUpdate {
@@ -177,255 +305,187 @@ fn report(state: TaskState, message: impl Into<Cow<'static, str>>) -> Step {
     })
 }
 
-fn failed(err: String) -> Step {
+/// Reports a plain task as failed, in Docker's wording.
+fn report_exit(input: &StepInput<'_>, failed: &MemberState<'_>) -> Step {
     Step::Report(StatusUpdate {
         state: TaskState::Failed,
-        message: "started".into(),
-        err,
+        message: match failed.role {
+            ContainerRole::Init => input.record.message.clone().into(),
+            _ => "started".into(),
+        },
+        err: failed.explained(),
     })
 }
 
 /// Returns the next action for a task.
-pub(crate) fn step(input: &StepInput<'_>) -> Step {
-    if *input.observed == ObservedState::Unknown {
-        return Step::Observe;
+pub(crate) fn next_step(input: &StepInput<'_>) -> Step {
+    let state = input.record.state;
+    if input.is_ending() {
+        return stop(input).unwrap_or_else(|| end(input));
     }
-    match input.want {
-        None => clean_up(input),
-        Some(DesiredPhase::Removed) => remove(input),
-        Some(DesiredPhase::Stopped) => stop(input),
-        Some(DesiredPhase::Draining) if !input.record.was_started() && !is_running(input) => {
-            // The task never received traffic, so there is nothing to drain.
-            stop(input)
-        }
-        Some(DesiredPhase::Ready | DesiredPhase::Running | DesiredPhase::Draining) => run(input),
-    }
-}
-
-fn is_running(input: &StepInput<'_>) -> bool {
-    matches!(input.observed, ObservedState::Present(Phase::Running(_)))
-}
-
-fn clean_up(input: &StepInput<'_>) -> Step {
-    match input.observed {
-        ObservedState::Unknown => Step::Observe,
-        ObservedState::Absent => Step::Forget,
-        ObservedState::Present(Phase::Running(_)) => Step::Stop,
-        ObservedState::Present(Phase::Created | Phase::Exited { .. }) => Step::Remove,
-    }
-}
-
-fn remove(input: &StepInput<'_>) -> Step {
-    match stop(input) {
-        // Report the stop before removing the container, because the task's slot is free as soon as
-        // the container has stopped.
-        Step::Wait(_) if *input.observed != ObservedState::Absent => Step::Remove,
-        step => step,
-    }
-}
-
-fn stop(input: &StepInput<'_>) -> Step {
-    if is_running(input) {
-        Step::Stop
-    } else if input.record.has_ended() {
-        Step::Wait(None)
-    } else {
-        report(TaskState::Shutdown, "shutdown")
-    }
-}
-
-fn run(input: &StepInput<'_>) -> Step {
-    let record = input.record;
-    if record.has_ended() {
-        // A call that timed out may still have started the container.
-        return if is_running(input) {
-            Step::Stop
-        } else {
-            Step::Wait(None)
-        };
-    }
-    if record.state < TaskState::Accepted {
+    if state < TaskState::Accepted {
         return report(TaskState::Accepted, "accepted");
     }
-    if input.delayed
-        && record.state < TaskState::Preparing
-        && *input.observed == ObservedState::Absent
-    {
+    if input.delayed && state < TaskState::Preparing && !input.has_containers {
         return Step::Delay;
     }
-    if input.permit == Permit::Lost && is_running(input) {
-        return match record.stop_reason {
-            None => Step::GiveUp(LEASE_EXPIRED),
-            Some(_) => Step::Stop,
+    let mut members = input.members.iter();
+    let runs = input.sandbox == SandboxState::Running || members.any(|it| it.status.runs());
+    if input.permit == Permit::Lost && runs {
+        return Step::GiveUp(LEASE_EXPIRED.to_owned());
+    }
+    if let Some(step) = progress(input) {
+        return step;
+    }
+    if let Some(failed) = input.fatal_failure() {
+        // A plain task has no other container to stop first.
+        return if input.is_plain {
+            report_exit(input, failed)
+        } else {
+            Step::GiveUp(failed.explained())
         };
     }
-    if let Some(init) = input.init {
-        return run_init(input, init);
+    if input.sandbox == SandboxState::Dead {
+        return Step::GiveUp(SANDBOX_DIED.to_owned());
     }
-    match input.observed {
-        ObservedState::Unknown => Step::Observe,
-        ObservedState::Absent if record.was_started() => {
-            failed("the container was removed".to_owned())
-        }
-        ObservedState::Absent => prepare(input),
-        ObservedState::Present(Phase::Created) => launch(input),
-        ObservedState::Present(Phase::Running(health)) => monitor(input, *health),
-        ObservedState::Present(Phase::Exited {
-            code,
-            out_of_memory,
-            error,
-        }) => end(record, *code, *out_of_memory, error),
+    let mut members = input.members.iter();
+    if let Some(position) = members.position(|it| it.status == Status::Doomed) {
+        return Step::Stop(position, StopKind::Alone);
+    }
+    // All images come first, so that they arrive while the task's predecessor is still serving.
+    if let Some((position, _)) = input.find(Status::NeedsImage) {
+        return input.creating(Step::Pull(position));
+    }
+    match input.sandbox {
+        SandboxState::Absent => input.creating(Step::CreateSandbox),
+        SandboxState::Created => input.starting(Step::StartSandbox),
+        _ => launch(input).unwrap_or_else(|| serve(input)),
     }
 }
 
-/// Runs an init container to completion, as part of preparing the task.
-fn run_init(input: &StepInput<'_>, init: Init<'_>) -> Step {
-    let Init { name, place, total } = init;
-    let is_held = *input.observed == ObservedState::Present(Phase::Created)
-        && input.want == Some(DesiredPhase::Ready);
-    let message = if is_held {
-        PREPARED.to_owned()
-    } else {
-        format!("preparing: init {place} of {total} {name}")
+/// Returns the report that the task's state lags behind, if any.
+fn progress(input: &StepInput<'_>) -> Option<Step> {
+    let TaskRecord { state, message, .. } = input.record;
+    if input.has_main_run() {
+        return (*state < TaskState::Starting).then(|| report(TaskState::Starting, "starting"));
+    }
+    let created = input.find(Status::Created);
+    if created.is_some_and(|(_, it)| it.role == ContainerRole::Main) {
+        return (*state < TaskState::Ready).then(|| report(TaskState::Ready, PREPARED));
+    }
+    let mut active = input.active().map(|(_, member)| member);
+    let current = match active.find(|it| it.role == ContainerRole::Init && it.holds_back()) {
+        _ if input.is_held() => PREPARED.to_owned(),
+        Some(init) => format!("preparing: init {} {}", input.place_of(init), init.name),
+        None => "preparing".to_owned(),
     };
-    if input.record.state < TaskState::Preparing || input.record.message != message {
-        return report(TaskState::Preparing, message);
-    }
-    match input.observed {
-        ObservedState::Unknown => Step::Observe,
-        ObservedState::Absent => prepare(input),
-        // Do not start the init container yet: it could interfere with the task that this one
-        // replaces, which is still running.
-        ObservedState::Present(Phase::Created) if is_held => Step::Wait(None),
-        ObservedState::Present(Phase::Created) => match input.networks {
-            NetworksReady::Missing(reason) | NetworksReady::Behind(reason) => {
-                Step::Wait(reason.clone())
+    let lags =
+        *state < TaskState::Preparing || (*state == TaskState::Preparing && *message != current);
+    lags.then(|| report(TaskState::Preparing, current))
+}
+
+/// Creates, starts or restarts the first container whose turn it is.
+fn launch(input: &StepInput<'_>) -> Option<Step> {
+    let frontier = input.frontier();
+    let mut waiting = None;
+    for (position, member) in input.active() {
+        let is_unannounced = member.role == ContainerRole::Main && !input.record.was_started();
+        let step = match member.status {
+            Status::Absent | Status::Created if input.keeps_waiting(member) => None,
+            Status::Absent => Some(input.creating(Step::Create(position))),
+            Status::Created if is_unannounced => {
+                Some(input.starting(report(TaskState::Starting, "starting")))
             }
-            NetworksReady::Ready => start(input),
-        },
-        ObservedState::Present(Phase::Running(_)) => Step::Wait(Some(format!(
-            "waiting for init container {name} to complete ({place} of {total})"
-        ))),
-        ObservedState::Present(Phase::Exited { code: 0, .. })
-            if input.record.stop_reason.is_none() =>
-        {
-            Step::Advance
+            Status::Created => Some(input.starting(Step::Start(position))),
+            Status::RestartDue => Some(Step::Restart(position)),
+            _ => None,
+        };
+        match step {
+            Some(wait @ Step::Wait(_)) => waiting = waiting.or(Some(wait)),
+            Some(step) => return Some(step),
+            None => {}
         }
-        ObservedState::Present(Phase::Exited {
-            code,
-            out_of_memory,
-            error,
-        }) => Step::Report(StatusUpdate {
-            state: TaskState::Failed,
-            message: message.into(),
-            err: format!(
-                "init container {name}: {}",
-                exit_text(
-                    input.record.stop_reason.as_deref(),
-                    *code,
-                    *out_of_memory,
-                    error
-                )
-            ),
-        }),
-    }
-}
-
-fn prepare(input: &StepInput<'_>) -> Step {
-    if input.record.state < TaskState::Preparing {
-        return report(TaskState::Preparing, "preparing");
-    }
-    match input.networks {
-        NetworksReady::Missing(reason) => Step::Wait(reason.clone()),
-        NetworksReady::Behind(_) | NetworksReady::Ready if input.image_missing => Step::Pull,
-        NetworksReady::Behind(_) | NetworksReady::Ready => Step::Create,
-    }
-}
-
-fn launch(input: &StepInput<'_>) -> Step {
-    if input.record.state < TaskState::Ready {
-        return report(TaskState::Ready, PREPARED);
-    }
-    if input.want == Some(DesiredPhase::Ready) {
-        return Step::Wait(None);
-    }
-    match input.networks {
-        NetworksReady::Missing(reason) | NetworksReady::Behind(reason) => {
-            Step::Wait(reason.clone())
+        if position >= frontier && member.holds_back() {
+            break;
         }
-        NetworksReady::Ready
-            if input.record.state < TaskState::Starting && input.permit == Permit::Granted =>
-        {
-            report(TaskState::Starting, "starting")
+    }
+    waiting
+}
+
+/// Reports the task as running when it is first ready.
+fn serve(input: &StepInput<'_>) -> Step {
+    let is_running = input.record.state == TaskState::Running;
+    match input.first_unready() {
+        Some(init) if input.is_plain && init.role == ContainerRole::Init && init.status.runs() => {
+            Step::Wait(Some(format!(
+                "waiting for init container {} to complete ({})",
+                init.name,
+                input.place_of(init)
+            )))
         }
-        NetworksReady::Ready => start(input),
+        // From then on, the reason is part of the task's detail instead of its error.
+        Some(member) => Step::Wait((!is_running).then(|| member.explained())),
+        None if !input.listens => input.connected(Step::Listen),
+        None if is_running => Step::Wait(None),
+        None => input.connected(report(TaskState::Running, "started")),
     }
 }
 
-fn start(input: &StepInput<'_>) -> Step {
-    match input.permit {
-        Permit::Granted => Step::Start,
-        Permit::Awaited | Permit::Lost => Step::Wait(Some(AWAITING_LEASE.to_owned())),
+/// Stops the next container, or returns `None` if none runs.
+fn stop(input: &StepInput<'_>) -> Option<Step> {
+    let kind = if input.permit == Permit::Lost || input.sandbox == SandboxState::Dead {
+        StopKind::AtOnce
+    } else {
+        StopKind::InOrder
+    };
+    let members = input.members.iter().enumerate();
+    let running: Vec<_> = members.filter(|(_, it)| it.status.runs()).collect();
+    let Some(last) = running.last() else {
+        return (input.sandbox == SandboxState::Running).then_some(Step::StopSandbox);
+    };
+    let goes_first =
+        |it: &MemberState<'_>| kind == StopKind::AtOnce || it.role != ContainerRole::Sidecar;
+    let mut turn: Vec<_> = running.iter().filter(|(_, it)| goes_first(it)).collect();
+    if turn.is_empty() {
+        turn.push(last);
     }
+    let next = turn.iter().find(|(_, it)| it.status != Status::Stopping);
+    Some(next.map_or(Step::Wait(None), |(position, _)| {
+        Step::Stop(*position, kind)
+    }))
 }
 
-fn monitor(input: &StepInput<'_>, health: Health) -> Step {
+/// Reports the end of a task whose containers have stopped, and removes them if that is desired.
+fn end(input: &StepInput<'_>) -> Step {
     let record = input.record;
-    if record.state < TaskState::Starting {
-        return report(TaskState::Starting, "starting");
-    }
-    if record.stop_reason.is_some() {
-        return Step::Stop;
-    }
-    match health {
-        Health::Unhealthy => Step::GiveUp(UNHEALTHY),
-        Health::Starting if record.state == TaskState::Starting => {
-            Step::Wait(Some("waiting for its health check to pass".to_owned()))
+    match (input.want, &record.stop_reason) {
+        (None, _) if !input.has_containers => Step::Forget,
+        (None, _) => Step::Remove,
+        (Some(DesiredPhase::Removed), _) if record.has_ended() && input.has_containers => {
+            Step::Remove
         }
-        Health::Starting => Step::Wait(None),
-        Health::Unchecked | Health::Healthy if record.state == TaskState::Running => {
-            Step::Wait(None)
-        }
-        Health::Unchecked | Health::Healthy => match input.networks {
-            NetworksReady::Missing(reason) | NetworksReady::Behind(reason) => {
-                Step::Wait(reason.clone())
-            }
-            NetworksReady::Ready if !input.open => Step::Listen,
-            NetworksReady::Ready => report(TaskState::Running, "started"),
+        // Only their removal frees the containers' writable layers.
+        _ if record.has_ended() && record.is_evicted() && input.has_containers => Step::Remove,
+        _ if record.has_ended() => Step::Wait(None),
+        _ if !input.is_wanted() => report(TaskState::Shutdown, "shutdown"),
+        (_, None) => report(TaskState::Complete, "finished"),
+        (_, Some(stop_reason)) => match input.find(Status::Failed) {
+            // Its exit's error includes the reason.
+            Some((_, failed)) if input.is_plain => report_exit(input, failed),
+            _ => Step::Report(StatusUpdate {
+                state: if record.is_rejected {
+                    TaskState::Rejected
+                } else {
+                    TaskState::Failed
+                },
+                message: record.message.clone().into(),
+                err: stop_reason.clone(),
+            }),
         },
     }
 }
 
-fn end(record: &TaskRecord, code: i64, out_of_memory: bool, error: &str) -> Step {
-    if record.stop_reason.is_none() && code == 0 {
-        return report(TaskState::Complete, "finished");
-    }
-    failed(exit_text(
-        record.stop_reason.as_deref(),
-        code,
-        out_of_memory,
-        error,
-    ))
-}
-
-pub(crate) fn exit_text(
-    stop_reason: Option<&str>,
-    code: i64,
-    out_of_memory: bool,
-    error: &str,
-) -> String {
-    if stop_reason == Some(INTERRUPTED) {
-        return format!("task: {INTERRUPTED}");
-    }
-    let mut err = format!("task: non-zero exit ({code})");
-    let memory = out_of_memory.then_some("killed because it used more memory than its limit");
-    let error = Some(error).filter(|error| !error.is_empty());
-    for detail in [stop_reason, memory, error].into_iter().flatten() {
-        err.push_str(": ");
-        err.push_str(detail);
-    }
-    err
-}
-
+#[cfg(test)]
+mod plain_tests;
 #[cfg(test)]
 mod tests;

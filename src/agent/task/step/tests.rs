@@ -1,482 +1,332 @@
+use ContainerRole::{Init, Main, Peer, Sidecar};
+use Status::{
+    Absent, BackingOff, Blocked, Created, Doomed, Failed, NeedsImage, Ready, RestartDue, Starting,
+    Stopping, Succeeded, Unready,
+};
+use Step::{Create, GiveUp, Pull, Restart, Start, Stop, Wait};
+use proptest::prelude::*;
+use swarmr_spec::Timestamp;
+
 use super::*;
 
-const CREATED: Phase = Phase::Created;
-const RUNNING: Phase = Phase::Running(Health::Unchecked);
+const ROLES: [(&str, ContainerRole); 5] = [
+    ("proxy", Sidecar),
+    ("setup", Init),
+    ("log", Sidecar),
+    ("main", Main),
+    ("peer", Peer),
+];
+const ALL_READY: [Status; 5] = [Ready, Succeeded, Ready, Ready, Ready];
 
-fn exited(code: i64) -> Phase {
-    Phase::Exited {
-        code,
-        out_of_memory: false,
-        error: String::new(),
-    }
+#[derive(Debug, Clone)]
+struct Pod {
+    want: Option<DesiredPhase>,
+    record: TaskRecord,
+    networks: NetworksReady,
+    permit: Permit,
+    sandbox: SandboxState,
+    statuses: [Status; 5],
+    listens: bool,
+    peer_waits_for: Vec<String>,
 }
 
-fn record(state: TaskState) -> TaskRecord {
-    TaskRecord {
-        state,
-        ..TaskRecord::new(Timestamp(0))
-    }
-}
-
-fn next(want: impl Into<Option<DesiredPhase>>, observed: ObservedState, state: TaskState) -> Step {
-    next_with(want, observed, &record(state), &NetworksReady::Ready)
-}
-
-fn next_with(
-    want: impl Into<Option<DesiredPhase>>,
-    observed: ObservedState,
-    record: &TaskRecord,
-    networks: &NetworksReady,
-) -> Step {
-    step(&StepInput {
-        delayed: false,
-        want: want.into(),
-        observed: &observed,
-        record,
-        networks,
-        image_missing: false,
-        open: true,
-        init: None,
-        permit: Permit::Granted,
-    })
-}
-
-fn next_permitted(permit: Permit, observed: ObservedState, record: &TaskRecord) -> Step {
-    step(&StepInput {
-        delayed: false,
-        want: Some(DesiredPhase::Running),
-        observed: &observed,
-        record,
-        networks: &NetworksReady::Ready,
-        image_missing: false,
-        open: true,
-        init: None,
-        permit,
-    })
-}
-
-#[test]
-fn at_most_once_task_runs_only_with_leader_confirmation() {
-    use ObservedState::Present;
-    let ready = record(TaskState::Ready);
-    let running = record(TaskState::Running);
-    for permit in [Permit::Awaited, Permit::Lost] {
-        let next = next_permitted(permit, Present(CREATED), &ready);
-        assert_eq!(next, Step::Wait(Some(AWAITING_LEASE.to_owned())));
-    }
-    let next = |permit, record: &TaskRecord| next_permitted(permit, Present(RUNNING), record);
-    assert_eq!(next(Permit::Awaited, &running), Step::Wait(None));
-    assert_eq!(next(Permit::Lost, &running), Step::GiveUp(LEASE_EXPIRED));
-    let doomed = TaskRecord {
-        stop_reason: Some(LEASE_EXPIRED.to_owned()),
-        ..running
-    };
-    // Once it is being stopped, a renewed lease does not save it.
-    for permit in [Permit::Lost, Permit::Granted] {
-        assert_eq!(next(permit, &doomed), Step::Stop);
-    }
-}
-
-fn told(step: &Step) -> Option<(TaskState, &str)> {
-    match step {
-        Step::Report(news) => Some((news.state, news.err.as_str())),
-        _ => None,
-    }
-}
-
-#[test]
-fn task_advances_from_assigned_to_running_step_by_step() {
-    use ObservedState::{Absent, Present};
-    use TaskState::*;
-    let rows = [
-        (Absent, Assigned, report(Accepted, "accepted")),
-        (Absent, Accepted, report(Preparing, "preparing")),
-        (Absent, Preparing, Step::Create),
-        (Present(CREATED), Preparing, report(Ready, "prepared")),
-        (Present(CREATED), Ready, report(Starting, "starting")),
-        (Present(CREATED), Starting, Step::Start),
-        (Present(RUNNING), Starting, report(Running, "started")),
-        (Present(RUNNING), Running, Step::Wait(None)),
-        (Present(exited(0)), Running, report(Complete, "finished")),
-    ];
-    for (observed, state, want) in rows {
-        assert_eq!(
-            next(DesiredPhase::Running, observed.clone(), state),
-            want,
-            "{observed:?} at {state:?}"
-        );
-    }
-}
-
-#[test]
-fn a_task_that_is_to_be_ready_is_created_and_parked() {
-    let parked = next(
-        DesiredPhase::Ready,
-        ObservedState::Present(CREATED),
-        TaskState::Ready,
-    );
-    assert_eq!(parked, Step::Wait(None));
-    let created = next(
-        DesiredPhase::Ready,
-        ObservedState::Absent,
-        TaskState::Preparing,
-    );
-    assert_eq!(created, Step::Create);
-}
-
-#[test]
-fn unknown_state_is_observed_first() {
-    for want in [
-        None,
-        Some(DesiredPhase::Running),
-        Some(DesiredPhase::Stopped),
-    ] {
-        assert_eq!(
-            next(want, ObservedState::Unknown, TaskState::Running),
-            Step::Observe
-        );
-    }
-}
-
-#[test]
-fn an_image_that_the_engine_lacks_is_pulled_before_the_next_try() {
-    let step = step(&StepInput {
-        delayed: false,
-        init: None,
-        want: Some(DesiredPhase::Running),
-        observed: &ObservedState::Absent,
-        record: &record(TaskState::Preparing),
-        networks: &NetworksReady::Behind(None),
-        image_missing: true,
-        open: true,
-        permit: Permit::Granted,
-    });
-    assert_eq!(step, Step::Pull);
-}
-
-#[test]
-fn nothing_is_created_before_its_networks_and_nothing_started_before_its_tables() {
-    let reason = Some("subnet taken".to_owned());
-    let missing = NetworksReady::Missing(reason.clone());
-    let behind = NetworksReady::Behind(None);
-    let at = |state, observed, networks| {
-        next_with(DesiredPhase::Running, observed, &record(state), networks)
-    };
-    assert_eq!(
-        at(TaskState::Preparing, ObservedState::Absent, &missing),
-        Step::Wait(reason)
-    );
-    assert_eq!(
-        at(TaskState::Preparing, ObservedState::Absent, &behind),
-        Step::Create
-    );
-    assert_eq!(
-        at(TaskState::Ready, ObservedState::Present(CREATED), &behind),
-        Step::Wait(None)
-    );
-    // An adopted container is not reported as running until the network tables are in effect.
-    assert_eq!(
-        at(
-            TaskState::Starting,
-            ObservedState::Present(RUNNING),
-            &behind
-        ),
-        Step::Wait(None)
-    );
-}
-
-#[test]
-fn a_task_with_a_health_check_runs_when_it_is_healthy_and_fails_when_it_is_not() {
-    let at = |state, health| {
-        next(
-            DesiredPhase::Running,
-            ObservedState::Present(Phase::Running(health)),
-            state,
-        )
-    };
-    let reason = Some("waiting for its health check to pass".to_owned());
-    assert_eq!(
-        at(TaskState::Starting, Health::Starting),
-        Step::Wait(reason)
-    );
-    assert_eq!(at(TaskState::Running, Health::Starting), Step::Wait(None));
-    assert_eq!(
-        at(TaskState::Starting, Health::Healthy),
-        report(TaskState::Running, "started")
-    );
-    for state in [TaskState::Starting, TaskState::Running] {
-        assert_eq!(
-            at(state, Health::Unhealthy),
-            Step::GiveUp("unhealthy container")
-        );
-    }
-    let doomed = TaskRecord {
-        stop_reason: Some("unhealthy container".to_owned()),
-        ..record(TaskState::Running)
-    };
-    let after = |phase| {
-        next_with(
-            DesiredPhase::Running,
-            ObservedState::Present(phase),
-            &doomed,
-            &NetworksReady::Ready,
-        )
-    };
-    assert_eq!(after(Phase::Running(Health::Unhealthy)), Step::Stop);
-    // A clean exit after SIGTERM is still a failure.
-    assert_eq!(
-        told(&after(exited(0))),
-        Some((
-            TaskState::Failed,
-            "task: non-zero exit (0): unhealthy container"
-        ))
-    );
-}
-
-#[test]
-fn an_exit_that_is_not_zero_is_a_failure_with_its_causes() {
-    let plain = next(
-        DesiredPhase::Running,
-        ObservedState::Present(exited(3)),
-        TaskState::Running,
-    );
-    assert_eq!(
-        told(&plain),
-        Some((TaskState::Failed, "task: non-zero exit (3)"))
-    );
-    let killed = Phase::Exited {
-        code: 137,
-        out_of_memory: true,
-        error: String::new(),
-    };
-    let killed = next(
-        DesiredPhase::Running,
-        ObservedState::Present(killed),
-        TaskState::Running,
-    );
-    assert!(told(&killed).unwrap().1.contains("memory"), "{killed:?}");
-}
-
-#[test]
-fn a_task_is_never_run_twice() {
-    let removed = next(
-        DesiredPhase::Running,
-        ObservedState::Absent,
-        TaskState::Running,
-    );
-    assert_eq!(told(&removed).unwrap().0, TaskState::Failed);
-    for state in [
-        TaskState::Complete,
-        TaskState::Shutdown,
-        TaskState::Failed,
-        TaskState::Rejected,
-    ] {
-        for observed in [
-            ObservedState::Absent,
-            ObservedState::Present(CREATED),
-            ObservedState::Present(exited(1)),
-        ] {
-            assert_eq!(
-                next(DesiredPhase::Running, observed, state),
-                Step::Wait(None)
-            );
-        }
-        assert_eq!(
-            next(
-                DesiredPhase::Running,
-                ObservedState::Present(RUNNING),
-                state
-            ),
-            Step::Stop
-        );
-    }
-}
-
-#[test]
-fn draining_task_keeps_running_and_an_unstarted_one_ends() {
-    let serving = next(
-        DesiredPhase::Draining,
-        ObservedState::Present(RUNNING),
-        TaskState::Running,
-    );
-    assert_eq!(serving, Step::Wait(None));
-    for (observed, state) in [
-        (ObservedState::Absent, TaskState::Preparing),
-        (ObservedState::Present(CREATED), TaskState::Ready),
-    ] {
-        let ended = next(DesiredPhase::Draining, observed, state);
-        assert_eq!(told(&ended).unwrap().0, TaskState::Shutdown);
-    }
-    let ended = next(
-        DesiredPhase::Draining,
-        ObservedState::Present(exited(1)),
-        TaskState::Running,
-    );
-    assert_eq!(told(&ended).unwrap().0, TaskState::Failed);
-}
-
-#[test]
-fn a_stopped_task_keeps_its_container_and_a_removed_one_does_not() {
-    use ObservedState::{Absent, Present};
-    use TaskState::{Ready, Running, Shutdown};
-    let shutdown = report(Shutdown, "shutdown");
-    let rows = [
-        (DesiredPhase::Stopped, Present(RUNNING), Running, Step::Stop),
-        (
-            DesiredPhase::Stopped,
-            Present(exited(143)),
-            Running,
-            shutdown.clone(),
-        ),
-        (
-            DesiredPhase::Stopped,
-            Present(exited(143)),
-            Shutdown,
-            Step::Wait(None),
-        ),
-        (
-            DesiredPhase::Stopped,
-            Present(CREATED),
-            Ready,
-            shutdown.clone(),
-        ),
-        (DesiredPhase::Stopped, Absent, Ready, shutdown.clone()),
-        (DesiredPhase::Removed, Present(RUNNING), Running, Step::Stop),
-        (
-            DesiredPhase::Removed,
-            Present(exited(0)),
-            Running,
-            shutdown.clone(),
-        ),
-        (
-            DesiredPhase::Removed,
-            Present(exited(0)),
-            Shutdown,
-            Step::Remove,
-        ),
-        (DesiredPhase::Removed, Absent, Shutdown, Step::Wait(None)),
-        (DesiredPhase::Removed, Absent, Ready, shutdown),
-    ];
-    for (want, observed, state, expected) in rows {
-        assert_eq!(
-            next(want, observed.clone(), state),
-            expected,
-            "{want:?} {observed:?} {state:?}"
-        );
-    }
-}
-
-#[test]
-fn of_a_forgotten_task_nothing_stays() {
-    use ObservedState::{Absent, Present};
-    for state in [TaskState::Preparing, TaskState::Running, TaskState::Failed] {
-        assert_eq!(next(None, Present(RUNNING), state), Step::Stop);
-        assert_eq!(next(None, Present(exited(0)), state), Step::Remove);
-        assert_eq!(next(None, Present(CREATED), state), Step::Remove);
-        assert_eq!(next(None, Absent, state), Step::Forget);
-    }
-}
-
-#[test]
-fn no_traffic_before_the_application_listens() {
-    let record = record(TaskState::Starting);
-    let at = |health, state, open| {
-        step(&StepInput {
-            delayed: false,
-            init: None,
+impl Pod {
+    fn new(state: TaskState, statuses: [Status; 5]) -> Self {
+        Self {
             want: Some(DesiredPhase::Running),
-            observed: &ObservedState::Present(Phase::Running(health)),
-            record: &TaskRecord {
+            record: TaskRecord {
                 state,
-                ..record.clone()
+                ..TaskRecord::new(Timestamp(0))
             },
-            networks: &NetworksReady::Ready,
-            image_missing: false,
-            open,
+            networks: NetworksReady::Ready,
             permit: Permit::Granted,
+            sandbox: SandboxState::Running,
+            statuses,
+            listens: true,
+            peer_waits_for: Vec::new(),
+        }
+    }
+
+    fn step(&self) -> Step {
+        let members = ROLES.into_iter().zip(self.statuses);
+        let members = members.map(|((name, role), status)| MemberState {
+            name,
+            role,
+            wait_for: match role {
+                Peer => &self.peer_waits_for,
+                _ => &[],
+            },
+            status,
+            has_run: !matches!(status, NeedsImage | Blocked | Absent | Created),
+            reason: "why".into(),
+        });
+        next_step(&StepInput {
+            want: self.want,
+            delayed: false,
+            record: &self.record,
+            networks: &self.networks,
+            permit: self.permit,
+            sandbox: self.sandbox,
+            members: &members.collect::<Vec<_>>(),
+            listens: self.listens,
+            has_containers: self.sandbox != SandboxState::Absent,
+            outlives_failures: false,
+            is_plain: false,
         })
+    }
+
+    /// Applies reports, and returns the first other step.
+    fn act(&mut self) -> Step {
+        for _ in 0..10 {
+            match self.step() {
+                Step::Report(update) => {
+                    assert!(update.state >= self.record.state, "{update:?}");
+                    self.record.state = update.state;
+                    self.record.message = update.message.into_owned();
+                    self.record.err = update.err;
+                }
+                step => return step,
+            }
+        }
+        panic!("the reports do not end: {self:?}");
+    }
+}
+
+fn new_pod(statuses: [Status; 5]) -> Pod {
+    Pod::new(TaskState::Assigned, statuses)
+}
+
+fn waits_for(reason: &str) -> Step {
+    Wait(Some(reason.to_owned()))
+}
+
+#[test]
+fn a_peer_starts_only_once_what_it_waits_for_is_ready() {
+    let step = |main, waits_for: &[&str]| {
+        let mut pod = Pod::new(TaskState::Starting, [Ready, Succeeded, Ready, main, Absent]);
+        pod.peer_waits_for = waits_for.iter().map(|name| (*name).to_owned()).collect();
+        pod.act()
     };
-    let started = report(TaskState::Running, "started");
+    assert_eq!(step(Starting, &[]), Create(4));
+    for main in [Starting, Unready, BackingOff] {
+        assert_eq!(step(main, &["main"]), Wait(Some("why".to_owned())));
+    }
+    assert_eq!(step(Ready, &["main"]), Create(4));
+    assert_eq!(step(Succeeded, &["main"]), Create(4));
+}
+
+#[test]
+fn images_and_the_sandbox_are_prepared_but_nothing_starts_for_a_held_task() {
+    let mut pod = new_pod([Absent, Absent, Absent, Absent, NeedsImage]);
+    pod.want = Some(DesiredPhase::Ready);
+    pod.sandbox = SandboxState::Absent;
+    assert_eq!(pod.act(), Pull(4));
+    pod.statuses[4] = Absent;
+    assert_eq!(pod.act(), Step::CreateSandbox);
+    pod.sandbox = SandboxState::Created;
+    assert_eq!(pod.act(), Wait(None));
+    pod.want = Some(DesiredPhase::Running);
+    pod.networks = NetworksReady::Behind(Some("policy".to_owned()));
+    assert_eq!(pod.act(), waits_for("policy"));
+    pod.networks = NetworksReady::Ready;
+    pod.permit = Permit::Awaited;
+    assert_eq!(pod.act(), waits_for(AWAITING_LEASE));
+    pod.permit = Permit::Granted;
+    assert_eq!(pod.act(), Step::StartSandbox);
+}
+
+#[test]
+fn init_containers_and_sidecars_hold_back_those_after_them() {
+    use TaskState::{Preparing, Running, Starting as Launched};
+    let mut pod = new_pod([Absent; 5]);
+    for (position, status, step, state) in [
+        (0, Absent, Create(0), Preparing),
+        (0, Created, Start(0), Preparing),
+        (0, Starting, waits_for("container proxy: why"), Preparing),
+        (0, Unready, Create(1), Preparing),
+        (0, Ready, Create(1), Preparing),
+        (
+            1,
+            Unready,
+            waits_for("init container setup: why"),
+            Preparing,
+        ),
+        (1, Succeeded, Create(2), Preparing),
+        (2, BackingOff, waits_for("container log: why"), Preparing),
+        (2, Ready, Create(3), Preparing),
+        (3, Created, Start(3), Launched),
+        (3, Starting, Create(4), Launched),
+        (4, Ready, waits_for("why"), Launched),
+        (3, Ready, Wait(None), Running),
+        (3, Unready, Wait(None), Running),
+    ] {
+        pod.statuses[position] = status;
+        let seen = (pod.act(), pod.record.state);
+        assert_eq!(seen, (step, state), "{:?}", pod.statuses);
+    }
+}
+
+#[test]
+fn the_message_names_the_init_container() {
+    let mut pod = new_pod([Ready, Unready, Absent, Absent, Absent]);
+    pod.act();
+    assert_eq!(pod.record.message, "preparing: init 1 of 1 setup");
+}
+
+#[test]
+fn a_ready_task_runs_once_its_ports_are_open() {
+    let mut pod = new_pod(ALL_READY);
+    pod.listens = false;
+    assert_eq!(pod.act(), Step::Listen);
+    assert_eq!(pod.record.state, TaskState::Starting);
+}
+
+#[test]
+fn an_init_container_is_not_repeated_after_its_container_was_pruned() {
+    let mut pod = new_pod([Ready, NeedsImage, Ready, Ready, Ready]);
     assert_eq!(
-        at(Health::Unchecked, TaskState::Starting, false),
-        Step::Listen
-    );
-    assert_eq!(at(Health::Unchecked, TaskState::Starting, true), started);
-    assert_eq!(
-        at(Health::Healthy, TaskState::Starting, false),
-        Step::Listen
-    );
-    assert_eq!(at(Health::Healthy, TaskState::Starting, true), started);
-    assert_eq!(
-        at(Health::Unchecked, TaskState::Running, false),
-        Step::Wait(None)
+        (pod.act(), pod.record.state),
+        (Wait(None), TaskState::Running)
     );
 }
 
 #[test]
-fn an_init_container_runs_to_its_end_before_the_next() {
-    use ObservedState::{Absent, Present};
-    const DOING: &str = "preparing: init 1 of 2 migrate";
-    let at = |want: DesiredPhase, observed: &ObservedState, state, message: &str| {
-        let record = TaskRecord {
-            message: message.to_owned(),
-            ..record(state)
-        };
-        step(&StepInput {
-            delayed: false,
-            permit: Permit::Granted,
-            want: Some(want),
-            observed,
-            record: &record,
-            networks: &NetworksReady::Ready,
-            image_missing: false,
-            open: false,
-            init: Some(Init {
-                name: "migrate",
-                place: 1,
-                total: 2,
-            }),
-        })
-    };
-    let preparing = |want, observed| at(want, &observed, TaskState::Preparing, DOING);
+fn a_restart_waits_for_no_other_container_and_no_network() {
+    let statuses = [BackingOff, Succeeded, Blocked, RestartDue, Ready];
+    let mut pod = Pod::new(TaskState::Running, statuses);
+    pod.networks = NetworksReady::Missing(None);
+    for (status, step) in [
+        (RestartDue, Restart(3)),
+        (Absent, Create(3)),
+        (Created, Start(3)),
+    ] {
+        pod.statuses[3] = status;
+        assert_eq!(pod.act(), step);
+    }
+    pod.statuses[4] = Doomed;
+    assert_eq!(pod.act(), Stop(4, StopKind::Alone));
+}
+
+#[test]
+fn the_application_stops_first_then_sidecars_in_reverse_then_the_sandbox() {
+    let mut pod = Pod::new(TaskState::Running, ALL_READY);
+    pod.want = Some(DesiredPhase::Removed);
+    let stop = |position| Stop(position, StopKind::InOrder);
+    assert_eq!(pod.act(), stop(3));
+    for (position, status, step) in [
+        (3, Stopping, stop(4)),
+        (4, Stopping, Wait(None)),
+        (3, Failed, Wait(None)),
+        (4, Succeeded, stop(2)),
+        (2, Stopping, Wait(None)),
+        (2, RestartDue, stop(0)),
+        (0, BackingOff, Step::StopSandbox),
+    ] {
+        pod.statuses[position] = status;
+        assert_eq!((pod.act(), pod.record.state), (step, TaskState::Running));
+    }
+    pod.sandbox = SandboxState::Dead;
+    let seen = (pod.act(), pod.record.state);
+    assert_eq!(seen, (Step::Remove, TaskState::Shutdown));
+    pod.want = None;
+    pod.sandbox = SandboxState::Absent;
+    assert_eq!(pod.act(), Step::Forget);
+}
+
+#[test]
+fn a_task_completes_when_main_and_all_peers_have() {
+    let mut pod = Pod::new(TaskState::Running, ALL_READY);
+    pod.statuses[3] = Succeeded;
+    assert_eq!(pod.act(), Wait(None));
+    pod.statuses[4] = Succeeded;
+    assert_eq!(pod.act(), Stop(2, StopKind::InOrder));
+    pod.statuses[0] = BackingOff;
+    pod.statuses[2] = BackingOff;
+    pod.sandbox = SandboxState::Dead;
     assert_eq!(
-        at(
-            DesiredPhase::Running,
-            &Absent,
-            TaskState::Accepted,
-            "accepted"
-        ),
-        report(TaskState::Preparing, DOING)
+        (pod.act(), pod.record.state),
+        (Wait(None), TaskState::Complete)
     );
-    assert_eq!(preparing(DesiredPhase::Running, Absent), Step::Create);
-    assert_eq!(
-        preparing(DesiredPhase::Running, Present(CREATED)),
-        Step::Start
+}
+
+#[test]
+fn a_failure_ends_the_task_with_its_first_cause() {
+    let mut pod = Pod::new(TaskState::Running, [Ready, Succeeded, Ready, Ready, Failed]);
+    assert_eq!(pod.act(), GiveUp("container peer: why".to_owned()));
+    pod.record.stop_reason = Some("container peer: why".to_owned());
+    assert_eq!(pod.act(), Stop(3, StopKind::InOrder));
+    pod.statuses = [Failed; 5];
+    pod.sandbox = SandboxState::Dead;
+    pod.act();
+    let seen = (pod.record.state, pod.record.err.as_str());
+    assert_eq!(seen, (TaskState::Failed, "container peer: why"));
+}
+
+#[test]
+fn without_a_lease_or_a_sandbox_everything_stops_at_once() {
+    for (permit, sandbox, cause) in [
+        (Permit::Lost, SandboxState::Running, LEASE_EXPIRED),
+        (Permit::Granted, SandboxState::Dead, SANDBOX_DIED),
+    ] {
+        let mut pod = Pod::new(TaskState::Running, ALL_READY);
+        pod.permit = permit;
+        pod.sandbox = sandbox;
+        assert_eq!(pod.act(), GiveUp(cause.to_owned()));
+        pod.record.stop_reason = Some(cause.to_owned());
+        for position in [0, 2, 3, 4] {
+            assert_eq!(pod.act(), Stop(position, StopKind::AtOnce));
+            pod.statuses[position] = Stopping;
+        }
+    }
+}
+
+fn any_pod() -> impl Strategy<Value = Pod> {
+    use DesiredPhase as Want;
+    use proptest::sample::select;
+    let statuses = select(vec![
+        NeedsImage, Blocked, Absent, Created, Starting, Unready, Ready, Doomed, Stopping,
+        BackingOff, RestartDue, Succeeded, Failed,
+    ]);
+    let wants = vec![
+        Want::Ready,
+        Want::Running,
+        Want::Draining,
+        Want::Stopped,
+        Want::Removed,
+    ];
+    let sandboxes = vec![
+        SandboxState::Created,
+        SandboxState::Running,
+        SandboxState::Dead,
+    ];
+    let parts = (
+        proptest::array::uniform5(statuses),
+        proptest::option::of(select(wants)),
+        select(vec![Permit::Granted, Permit::Awaited, Permit::Lost]),
+        select(sandboxes),
     );
-    let reason = Some("waiting for init container migrate to complete (1 of 2)".to_owned());
-    assert_eq!(
-        preparing(DesiredPhase::Running, Present(RUNNING)),
-        Step::Wait(reason)
-    );
-    assert_eq!(
-        preparing(DesiredPhase::Running, Present(exited(0))),
-        Step::Advance
-    );
-    // An init container waits and stops together with its task.
-    assert_eq!(
-        preparing(DesiredPhase::Ready, Present(CREATED)),
-        report(TaskState::Preparing, PREPARED)
-    );
-    assert_eq!(
-        preparing(DesiredPhase::Stopped, Present(RUNNING)),
-        Step::Stop
-    );
-    let failed = preparing(DesiredPhase::Running, Present(exited(3)));
-    assert_eq!(
-        told(&failed),
-        Some((
-            TaskState::Failed,
-            "init container migrate: task: non-zero exit (3)"
-        ))
-    );
+    parts.prop_map(|(statuses, want, permit, sandbox)| Pod {
+        want,
+        permit,
+        sandbox,
+        ..new_pod(statuses)
+    })
+}
+
+proptest! {
+    #[test]
+    fn nothing_starts_unless_allowed_and_nothing_runs_after_the_end(mut pod in any_pod()) {
+        let step = pod.act();
+        if matches!(step, Start(_) | Step::StartSandbox) {
+            prop_assert_eq!(pod.permit, Permit::Granted);
+            prop_assert!(matches!(pod.want, Some(DesiredPhase::Running | DesiredPhase::Draining)));
+        }
+        if matches!(step, Start(_) | Create(_)) {
+            prop_assert_eq!(pod.sandbox, SandboxState::Running);
+        }
+        if pod.record.has_ended() || step == Step::Remove {
+            prop_assert!(!pod.statuses.iter().any(|status| status.runs()));
+            prop_assert_ne!(pod.sandbox, SandboxState::Running);
+        }
+    }
 }

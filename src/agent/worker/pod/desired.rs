@@ -15,19 +15,18 @@ use swarmr_spec::{ContainerSpec, Nanos, ServiceSpec};
 use swarmr_state::objects::node::NodeDescription;
 
 use crate::task::config::{SANDBOX, TaskConfig};
-use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS, Member, Sandbox, fs_group, is_held};
+use crate::task::pod::{Member, Sandbox, fs_group, is_held};
 use crate::worker::container::{ContainerError, desired_container, labels, oom, unconnected};
 
 /// An unprivileged user that is within the smallest range of remapped IDs.
 const SANDBOX_USER: &str = "65535:65535";
 
-/// Returns a container's configuration, without its files and task volumes. With `sandbox`, it
+/// Returns a container's configuration, without its name, files and task volumes. With `sandbox`, it
 /// joins the namespaces of that container.
 pub(super) fn desired_member(
     config: &TaskConfig,
     machine: &NodeDescription,
     member: &Member,
-    (position, restarts): (usize, u32),
     sandbox: Option<&str>,
 ) -> Result<DesiredContainer, ContainerError> {
     let mut want = match member.stage {
@@ -37,11 +36,6 @@ pub(super) fn desired_member(
             unconnected(config, machine, &member.spec, config.task_name(), own)?
         }
     };
-    want.name = member.container_name(config, restarts);
-    want.labels.extend([
-        (LABEL_POSITION.to_owned(), position.to_string()),
-        (LABEL_RESTARTS.to_owned(), restarts.to_string()),
-    ]);
     let group = fs_group(&config.spec).map(|group| group.to_string());
     let group = group.filter(|group| !want.spec.groups.contains(group));
     want.spec.groups.extend(group);
@@ -186,7 +180,7 @@ fn held_volumes(
 ) -> Result<Vec<Mount>, ContainerError> {
     let mut held: Vec<Mount> = Vec::new();
     for member in members {
-        let want = desired_member(config, machine, member, (0, 0), None)?;
+        let want = desired_member(config, machine, member, None)?;
         for mut mount in want.spec.mounts {
             if is_held(&config.spec, &mount) && !held.iter().any(|it| it.source == mount.source) {
                 mount.remove_option(MountOption::VolumeSubpath);

@@ -10,13 +10,12 @@ use super::desired::{desired_member, desired_sandbox};
 use super::{Live, PodWorker};
 use crate::task::files::{FileError, container_files};
 use crate::task::pod::record::{ExitKind, Instance};
-use crate::task::step::ObservedState;
+use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS};
 use crate::task::values::Values;
 use crate::task::workload::environment::Environment;
 use crate::task::workload::user::effective_user;
 use crate::worker::container::{ContainerError, fields};
 use crate::worker::create::Creation;
-use crate::worker::image::Image;
 
 /// The exit code of a container that could not be started, as in Kubernetes.
 const UNSTARTABLE: i64 = 128;
@@ -62,18 +61,19 @@ impl PodWorker {
     pub(super) async fn pull(&mut self, position: usize) {
         let reference = self.members[position].spec.image.clone();
         let policy = self.members[position].options.pull_policy;
-        self.base.image = Image::Missing;
-        let pulled = self.base.pull(&self.config, reference.clone(), policy);
-        if let Err(error) = pulled.await {
-            return self.refuse_image(position, error);
-        }
-        let Image::Obtained(name) = &self.base.image else {
-            return;
+        let image = match self
+            .base
+            .pull(&self.config, reference.clone(), policy)
+            .await
+        {
+            Ok(Some(image)) => image,
+            Ok(None) => return,
+            Err(error) => return self.refuse_image(position, error.to_string()),
         };
         let all = self.members.iter().zip(&mut self.pod.members);
         for ((member, record), live) in all.zip(&mut self.live) {
             if member.spec.image == reference && member.options.pull_policy == policy {
-                record.image.clone_from(name);
+                record.image.clone_from(&image.name);
                 live.blocked.take_if(|it| it.is_about_image());
                 live.needs_image = false;
                 live.has_pulled = true;
@@ -98,7 +98,7 @@ impl PodWorker {
             Creation::Created(id) => self.pod.sandbox = Some(Instance::created(id)),
             Creation::Existing(view) => {
                 self.adopt(view);
-                self.base.observed = ObservedState::Unknown;
+                self.base.needs_inspection = true;
             }
             // The image was pruned again right after its import.
             Creation::NoImage(error) => self.base.retry_later(&error).await,
@@ -120,19 +120,27 @@ impl PodWorker {
             Ok(want) => want,
             Err(obstacle) => return self.handle(position, obstacle).await,
         };
+        let name = want.name.clone();
         match self.base.submit(&self.config, want).await {
             Creation::Created(id) => {
                 self.pod.members[position].current = Some(Instance::created(id));
                 self.live[position].blocked = None;
                 self.base.timeouts = 0;
+                if self.is_plain {
+                    self.update_plain_record();
+                    self.sweep().await;
+                }
             }
             Creation::Existing(view) => {
                 self.adopt(view);
-                self.base.observed = ObservedState::Unknown;
+                self.base.needs_inspection = true;
             }
             Creation::NoImage(error) => self.lacks_image(position, error.to_string()),
             Creation::Refused(error) => self.refuse(position, Cause::Engine, error),
-            Creation::Failed => {}
+            Creation::Failed => {
+                self.unadopted.push(name);
+                self.base.needs_inspection = true;
+            }
         }
     }
 
@@ -145,8 +153,14 @@ impl PodWorker {
         let sandbox = self.pod.sandbox.as_ref();
         let sandbox = sandbox.filter(|_| self.pod.shares_namespaces);
         let sandbox = sandbox.map(|it| it.id.as_str());
-        let place = (position, record.restarts);
-        let mut want = desired_member(&config, &machine, member, place, sandbox)?;
+        let mut want = desired_member(&config, &machine, member, sandbox)?;
+        want.name = member.container_name(&config, record.restarts);
+        if !self.is_plain {
+            want.labels.extend([
+                (LABEL_POSITION.to_owned(), position.to_string()),
+                (LABEL_RESTARTS.to_owned(), record.restarts.to_string()),
+            ]);
+        }
         if let Some(image) = &record.image {
             want.spec.image.clone_from(image);
         }
@@ -167,12 +181,19 @@ impl PodWorker {
         let checked = volumes.check_mounts(&want.spec.mounts).await;
         checked.map_err(|error| Obstacle::Volume(error.to_string()))?;
         let files = container_files(&config, &want.spec, values.fields)?;
-        self.mount_volumes(position, &mut want, environment).await?;
+        // The engine mounts the subpaths of a plain task.
+        if !self.is_plain {
+            self.mount_volumes(position, &mut want, environment).await?;
+        }
         if !files.is_empty() {
             let confinement = self.confinement().await?;
             let confinement = confinement.in_mode(&want.host_config.userns_mode);
             let memory = &self.base.shared.memory;
-            let mounts = memory.put_member(config.task, position, &files, confinement);
+            let mounts = if self.is_plain {
+                memory.put(config.task, &files, confinement)
+            } else {
+                memory.put_member(config.task, position, &files, confinement)
+            };
             want.spec.mounts.extend(mounts.map_err(FileError::memory)?);
         }
         Ok(want)
@@ -229,6 +250,9 @@ impl PodWorker {
         self.live[position].owes_hooks = true;
         if let Err(error) = self.start_guarded(&current.id).await {
             let error = error.to_string();
+            if self.is_plain {
+                return self.base.fail(error);
+            }
             self.exited(
                 position,
                 UNSTARTABLE,
@@ -241,7 +265,7 @@ impl PodWorker {
                 error,
             };
             self.pod.members[position].current = Some(Instance { phase, ..current });
-            self.base.observed = ObservedState::Unknown;
+            self.base.needs_inspection = true;
         }
     }
 

@@ -1,7 +1,7 @@
-//! The worker of a pod: a loop that gets the next action from [`pod_step`] and performs it.
+//! The loop of an assigned task, which gets the next action from [`next_step`] and performs it.
 //!
-//! Hooks, probes and stops run in the background, so that one container never delays another. The
-//! plain [`Worker`] inside it does everything that does not depend on the number of containers.
+//! Hooks, probes and stops run in the background, so that one container never delays another. A
+//! plain task is a pod of one container, and `plain` translates its record.
 
 mod blocked;
 mod checks;
@@ -9,6 +9,7 @@ mod desired;
 mod launch;
 mod mount_points;
 mod observe;
+mod plain;
 mod sources;
 mod status;
 mod stop;
@@ -19,11 +20,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_runtime::confinement::Confinement;
-use swarmr_runtime::{Health, Phase, RuntimeError};
+use swarmr_runtime::{Health, ListedContainer, Phase, RuntimeError};
 use swarmr_spec::TaskId;
 use swarmr_spec::extension::ContainerRole;
 use swarmr_state::assignment::DesiredPhase;
-use swarmr_state::objects::task::TaskState;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -32,15 +32,14 @@ use self::blocked::Blocked;
 use self::checks::Monitor;
 use super::readiness::PortWait;
 use super::{Worker, sleep_until};
+use crate::task::config::stage_of;
 use crate::task::config::{DesiredTask, TaskConfig};
 use crate::task::fence::Permit;
-use crate::task::pod::order::{PodInput, PodStep, pod_step};
-use crate::task::pod::record::{Instance, MemberRecord, PodRecord};
-use crate::task::pod::{Member, Sandbox, members};
-use crate::task::step::{NetworksReady, ObservedState};
+use crate::task::pod::record::PodRecord;
+use crate::task::pod::{Member, Sandbox, is_plain, members};
+use crate::task::step::{NetworksReady, Step, StepInput, next_step};
 
 pub(super) struct PodWorker {
-    /// Its `observed` is `Unknown` while the containers must be inspected, and `Absent` otherwise.
     base: Worker,
     /// The newest configuration as it was assigned. It stays when the task is no longer assigned.
     assigned: Arc<TaskConfig>,
@@ -48,12 +47,15 @@ pub(super) struct PodWorker {
     config: Arc<TaskConfig>,
     /// When to update the in-memory files from `config`, if they may be out of date.
     refresh_at: Option<Instant>,
+    /// See [`is_plain`].
+    is_plain: bool,
     members: Vec<Member>,
     sandbox: Option<Sandbox>,
     pod: PodRecord,
     /// In the order of `members`.
     live: Vec<Live>,
-    /// The containers that existed when this worker started, until they have been inspected.
+    /// The containers that existed when this worker started, or that a failed call may have created,
+    /// until they have been inspected.
     unadopted: Vec<String>,
     /// A running container was adopted without a record, and the task has not been ready since.
     has_adopted: bool,
@@ -88,24 +90,35 @@ struct Live {
 }
 
 impl PodWorker {
-    pub(super) fn new(mut base: Worker, config: Arc<TaskConfig>) -> Self {
+    pub(super) fn new(
+        mut base: Worker,
+        config: Arc<TaskConfig>,
+        mut listed: Vec<ListedContainer>,
+    ) -> Self {
+        let is_plain = is_plain(&config);
         let members = members(&config);
-        let sandbox = Sandbox::of(&config.spec);
+        let sandbox = Sandbox::of(&config.spec).filter(|_| !is_plain);
+        if is_plain && let Some(newest) = listed.pop() {
+            // The others are init containers that have completed.
+            base.record.stage = stage_of(&newest.name);
+            base.leftovers = listed.into_iter().map(|it| it.id).collect();
+            listed = vec![newest];
+        }
         let saved = base.record.pod.clone();
         let saved = saved.filter(|pod| pod.members.len() == members.len());
-        let pod = saved.map_or_else(|| first_record(&base, &members, sandbox), |pod| *pod);
+        let pod = saved.map_or_else(
+            || plain::pod_record(&base.record, &members, sandbox),
+            |pod| *pod,
+        );
         // A task that waits for its predecessor must show a missing image before that one stops.
         let checks_images = base.shared.images.is_some()
             || config.spec.is_workload()
-            || config.want == DesiredPhase::Ready;
+            || (config.want == DesiredPhase::Ready && (!is_plain || members.len() > 1));
         let live = pod.members.iter().map(|member| Live {
             needs_image: checks_images && member.restarts == 0,
             ..Live::default()
         });
         let live = live.collect();
-        let mut unadopted = std::mem::take(&mut base.leftovers);
-        unadopted.extend(base.container.take());
-        base.observed = ObservedState::Unknown;
         if base.record.stop_reason.is_some() {
             base.shared.statuses.set_dead(base.task, true);
         }
@@ -114,11 +127,12 @@ impl PodWorker {
             assigned: config.clone(),
             config,
             refresh_at: Some(Instant::now()),
+            is_plain,
             members,
             sandbox,
             pod,
             live,
-            unadopted,
+            unadopted: listed.into_iter().map(|it| it.id).collect(),
             has_adopted: false,
             address: None,
             confinement: None,
@@ -137,7 +151,7 @@ impl PodWorker {
             let want = self.follow_assignment();
             self.follow_eviction();
             self.collect_checks();
-            let is_current = self.base.observed != ObservedState::Unknown || self.observe().await;
+            let is_current = !self.base.needs_inspection || self.observe().await;
             let base = &mut self.base;
             let networks = base
                 .shared
@@ -158,7 +172,7 @@ impl PodWorker {
             }
             tracing::trace!(task = %self.base.task, ?next, "step");
             match next {
-                PodStep::Forget if self.base.forget().await => return self.base.task,
+                Step::Forget if self.base.forget().await => return self.base.task,
                 next => self.take(next, want, is_ending).await,
             }
         }
@@ -177,6 +191,11 @@ impl PodWorker {
             }
             for blocked in self.live.iter().filter_map(|it| it.blocked.as_ref()) {
                 blocked.reassigned(config.logins != self.assigned.logins);
+            }
+            // A task with a subpath stops being plain when the cluster's level is raised.
+            if self.is_plain && !is_plain(&config) {
+                self.is_plain = false;
+                self.sandbox = Sandbox::of(&config.spec);
             }
             self.refresh_at = Some(Instant::now());
             self.config = config.clone();
@@ -206,10 +225,10 @@ impl PodWorker {
         want: Option<DesiredPhase>,
         networks: &NetworksReady,
         permit: Permit,
-    ) -> (PodStep, bool) {
+    ) -> (Step, bool) {
         let members = self.member_states();
         let has_previous = self.pod.members.iter().any(|it| it.previous.is_some());
-        let input = PodInput {
+        let input = StepInput {
             want,
             delayed: self.config.delay.is_some(),
             record: &self.base.record,
@@ -218,10 +237,16 @@ impl PodWorker {
             sandbox: self.sandbox_state(),
             members: &members,
             listens: self.pod.listens,
-            has_containers: has_previous || self.pod.instances().next().is_some(),
+            has_containers: has_previous
+                || self.pod.instances().next().is_some()
+                || !self.base.leftovers.is_empty(),
+            is_plain: self.is_plain,
             outlives_failures: self.config.spec.semantics().outlives_container_failures,
         };
-        let decision = (pod_step(&input), input.is_ending());
+        let decision = (next_step(&input), input.is_ending());
+        if self.is_plain {
+            return decision;
+        }
         let detail = self.detail(&input);
         // Until the engine's containers are known, the record may be far behind.
         if self.unadopted.is_empty() {
@@ -230,28 +255,28 @@ impl PodWorker {
         decision
     }
 
-    async fn take(&mut self, next: PodStep, want: Option<DesiredPhase>, is_ending: bool) {
+    async fn take(&mut self, next: Step, want: Option<DesiredPhase>, is_ending: bool) {
         match next {
-            PodStep::Report(update) => self.base.report(update),
-            PodStep::Delay => self.base.delay(&self.config).await,
-            PodStep::Pull(position) => self.pull(position).await,
-            PodStep::CreateSandbox => self.create_sandbox().await,
-            PodStep::StartSandbox => self.start_sandbox().await,
-            PodStep::Create(position) => self.create(position).await,
-            PodStep::Start(position) => self.start(position).await,
-            PodStep::Restart(position) => self.restart(position).await,
-            PodStep::Listen => self.listen().await,
-            PodStep::Stop(position, kind) => self.stop(position, kind, want.is_none()).await,
-            PodStep::StopSandbox => self.stop_sandbox().await,
-            PodStep::GiveUp(stop_reason) => self.base.give_up(&stop_reason),
-            PodStep::Remove => self.remove().await,
-            PodStep::Wait(reason) => {
+            Step::Report(update) => self.base.report(update),
+            Step::Delay => self.base.delay(&self.config).await,
+            Step::Pull(position) => self.pull(position).await,
+            Step::CreateSandbox => self.create_sandbox().await,
+            Step::StartSandbox => self.start_sandbox().await,
+            Step::Create(position) => self.create(position).await,
+            Step::Start(position) => self.start(position).await,
+            Step::Restart(position) => self.restart(position).await,
+            Step::Listen => self.listen().await,
+            Step::Stop(position, kind) => self.stop(position, kind, want.is_none()).await,
+            Step::StopSandbox => self.stop_sandbox().await,
+            Step::GiveUp(stop_reason) => self.base.give_up(&stop_reason),
+            Step::Remove => self.remove().await,
+            Step::Wait(reason) => {
                 self.base.backoff.reset();
                 self.base.explain(reason.unwrap_or_default());
                 self.changed(is_ending).await;
             }
             // Forgetting has failed, and the delay before the next attempt has passed.
-            PodStep::Forget => {}
+            Step::Forget => {}
         }
     }
 
@@ -313,32 +338,5 @@ impl PodWorker {
         let mut members = self.members.iter();
         let main = members.position(|it| it.role == ContainerRole::Main);
         main.unwrap_or(0)
-    }
-}
-
-/// Returns the record of a pod that has none. A plain worker may have started its main container,
-/// before the cluster's format level was raised.
-fn first_record(base: &Worker, members: &[Member], sandbox: Option<Sandbox>) -> PodRecord {
-    let started = base.record.container.as_ref();
-    let started = started.filter(|_| base.record.was_started());
-    let records = members.iter().map(|member| {
-        let mut record = MemberRecord {
-            name: member.name.clone(),
-            ..MemberRecord::default()
-        };
-        if let Some(started) = started.filter(|_| member.role == ContainerRole::Main) {
-            record.current = Some(Instance {
-                id: started.id.to_string(),
-                pid: started.pid,
-                phase: Phase::Running(Health::Unchecked),
-            });
-        }
-        record
-    });
-    PodRecord {
-        sandbox: None,
-        shares_namespaces: sandbox == Some(Sandbox::Namespaces),
-        members: records.collect(),
-        listens: base.record.state == TaskState::Running,
     }
 }

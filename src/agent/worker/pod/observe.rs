@@ -14,11 +14,12 @@ use crate::task::config::stage_of;
 use crate::task::pod::record::{Checks, Exit, ExitKind, Instance, MemberRecord};
 use crate::task::pod::restart::Run;
 use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS};
-use crate::task::step::{INTERRUPTED, ObservedState, UNHEALTHY, exit_text};
+use crate::task::record::{INTERRUPTED, UNHEALTHY, exit_text};
 use crate::worker::readiness::ReadinessCheck;
 
 /// The exit code of a container that was removed while it ran: that of `SIGKILL`.
 const KILLED: i64 = 137;
+const REMOVED: &str = "the container was removed";
 
 impl PodWorker {
     /// Updates the record from the engine. If that fails, waits before it returns `false`.
@@ -27,7 +28,10 @@ impl PodWorker {
             self.base.retry_later(&error).await;
             return false;
         }
-        self.base.observed = ObservedState::Absent;
+        self.base.needs_inspection = false;
+        if self.is_plain {
+            self.update_plain_record();
+        }
         if self.pod.running().next().is_some() {
             self.base.running_in = self.base.engine_epoch();
         }
@@ -69,7 +73,7 @@ impl PodWorker {
             }
             return;
         }
-        // A container without these labels was created by a plain worker.
+        // The containers of a plain task lack these labels.
         let stage = Some(stage_of(&view.name));
         let position = match number(&view, LABEL_POSITION) {
             Some(position) => Some(position as usize),
@@ -124,7 +128,7 @@ impl PodWorker {
                 let removed = Phase::Exited {
                     code: KILLED,
                     out_of_memory: false,
-                    error: "the container was removed".to_owned(),
+                    error: REMOVED.to_owned(),
                 };
                 (0, removed)
             }
@@ -142,7 +146,8 @@ impl PodWorker {
     ) -> Result<(), RuntimeError> {
         let had_exited = self.pod.members[position].exit.is_some();
         let had_run = known.runs();
-        if view.is_none() && self.live[position].owes_hooks {
+        let was_removed = view.is_none();
+        if was_removed && self.live[position].owes_hooks {
             // It was started and removed between two inspections.
             known.phase = Phase::Running(Health::Unchecked);
         }
@@ -151,29 +156,56 @@ impl PodWorker {
             .or(had_exited.then_some(known));
         match &current {
             _ if had_exited => self.resume_backoff(position),
+            Some(current) if current.runs() && self.is_plain => {
+                self.see_running_plain(position, current)
+            }
             Some(current) if current.runs() => self.see_running(position, current, had_run),
             Some(Instance {
                 id,
                 phase: phase @ Phase::Exited { code, .. },
                 ..
             }) => {
-                let mut stop_reason = self.pod.members[position].checks.stop_reason.clone();
-                let is_stopped = self.ending_since.is_some()
-                    || matches!(
-                        self.config.want,
-                        DesiredPhase::Stopped | DesiredPhase::Removed
-                    );
-                if *code == 0 && stop_reason.is_none() && !is_stopped {
+                let mut stop_reason = if self.is_plain {
+                    self.base.record.stop_reason.clone()
+                } else {
+                    self.pod.members[position].checks.stop_reason.clone()
+                };
+                if *code == 0 && stop_reason.is_none() && !self.is_stopped() {
                     let interrupted = self.base.was_interrupted(&self.config, id).await?;
                     stop_reason = interrupted.then(|| INTERRUPTED.to_owned());
                 }
-                let error = exit_error(stop_reason.as_deref(), phase);
+                let error = if self.is_plain && was_removed {
+                    Some(REMOVED.to_owned())
+                } else {
+                    exit_error(stop_reason.as_deref(), phase)
+                };
                 self.exited(position, *code, error, ExitKind::of(phase));
             }
             _ => {}
         }
         self.pod.members[position].current = current;
         Ok(())
+    }
+
+    /// Returns whether the task's containers are meant to exit.
+    fn is_stopped(&self) -> bool {
+        self.ending_since.is_some()
+            || self.base.record.has_ended()
+            || matches!(
+                self.config.want,
+                DesiredPhase::Stopped | DesiredPhase::Removed
+            )
+    }
+
+    /// A plain task has no probes or hooks, so only the engine's health check counts.
+    fn see_running_plain(&mut self, position: usize, current: &Instance) {
+        let checks = &mut self.pod.members[position].checks;
+        checks.has_started = true;
+        checks.ready = Some(true);
+        let is_unhealthy = current.phase == Phase::Running(Health::Unhealthy);
+        if is_unhealthy && !self.is_stopped() && self.base.record.stop_reason.is_none() {
+            self.base.give_up(UNHEALTHY);
+        }
     }
 
     fn see_running(&mut self, position: usize, current: &Instance, had_run: bool) {

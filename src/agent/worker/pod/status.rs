@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use super::blocked::Blocked;
 use super::{Live, PodWorker};
 use crate::task::pod::Member;
-use crate::task::pod::order::{MemberState, PodInput, SandboxState, Status};
 use crate::task::pod::record::MemberRecord;
+use crate::task::step::{MemberState, SandboxState, Status, StepInput};
 
 /// Minimum interval between reports that do not change the task's state. Each is a write to the
 /// managers' log, and readiness can change as often as a probe runs.
@@ -50,7 +50,7 @@ impl PodWorker {
 
     /// Returns the detail to report, or `None` while the task's readiness is unknown. The managers
     /// then keep what they know.
-    pub(super) fn detail(&self, input: &PodInput<'_>) -> Option<TaskDetail> {
+    pub(super) fn detail(&self, input: &StepInput<'_>) -> Option<TaskDetail> {
         let is_ending = input.is_ending();
         let all = || input.members.iter().zip(&self.pod.members);
         let mut serving = all().filter(|(state, _)| state.role != ContainerRole::Init);

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use swarmr_runtime::RuntimeError;
 use tokio::time::{Instant, timeout};
 
 use super::PodWorker;
 use super::checks::Failure;
-use crate::task::pod::order::StopKind;
+use crate::task::step::StopKind;
 use crate::worker::stop::ORPHAN_GRACE;
 
 /// The time between the stop signal and `SIGKILL` that a container gets even if hooks or other
@@ -73,13 +74,19 @@ impl PodWorker {
     }
 
     pub(super) async fn remove(&mut self) {
-        let leftovers = &mut self.base.leftovers;
-        leftovers.extend(self.pod.sandbox.take().map(|it| it.id));
+        let mut stopped = Vec::from_iter(self.pod.sandbox.take().map(|it| it.id));
         for member in &mut self.pod.members {
-            leftovers.extend(member.current.take().map(|it| it.id));
-            leftovers.extend(member.previous.take().map(|it| it.id.to_string()));
+            stopped.extend(member.current.take().map(|it| it.id));
+            stopped.extend(member.previous.take().map(|it| it.id.to_string()));
         }
-        // What cannot be removed now is tried again after the next inspection.
+        // These need no call to stop them. One that cannot be removed becomes a leftover.
+        while let Some(container) = stopped.last() {
+            match self.base.shared.logs.remove_container(container).await {
+                Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => stopped.pop(),
+                Err(_) => break,
+            };
+        }
+        self.base.leftovers.extend(stopped);
         if let Err(error) = self.base.sweep().await {
             self.base.retry_later(&error).await;
         }

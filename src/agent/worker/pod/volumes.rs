@@ -143,7 +143,7 @@ impl PodWorker {
     /// Returns the named volumes that a container can write.
     fn written_volumes(&self, position: usize) -> Result<Vec<String>, Obstacle> {
         let member = &self.members[position];
-        let want = desired_member(&self.config, &self.machine(), member, (position, 0), None)?;
+        let want = desired_member(&self.config, &self.machine(), member, None)?;
         let mounts = want.spec.mounts.into_iter();
         let written = mounts.filter(|mount| mount.is_named_volume() && !mount.read_only);
         Ok(written.map(|mount| mount.source).collect())
