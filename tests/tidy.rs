@@ -32,6 +32,14 @@ const HTTP_API: &[&str] = &[
     "swarmr-ui",
 ];
 
+/// What front ends reach only through a trait.
+const BEHIND_CONTROL: &[&str] = &[
+    "swarmr-plan",
+    "swarmr-raft",
+    "swarmr-agent",
+    "swarmr-docker-api",
+];
+
 /// The subjects of each large crate, from the bottom up. A subject may use only those before it.
 const SUBJECTS: &[(&str, &str)] = &[
     (
@@ -166,17 +174,10 @@ fn crates_do_not_depend_on_higher_layers() {
         ("manager", &["swarmr-agent", "swarmr-runtime"]),
         ("agent", &["swarmr-plan", "swarmr-raft", "bollard"]),
         ("control", &["swarmr-docker-api", "swarmr-client"]),
-        ("ui", &["swarmr-plan", "swarmr-raft", "swarmr-agent"]),
-        (
-            "cli",
-            &[
-                "swarmr-plan",
-                "swarmr-raft",
-                "swarmr-agent",
-                "swarmr-control",
-            ],
-        ),
-        ("kube-api", &["swarmr-plan", "swarmr-raft", "swarmr-agent"]),
+        ("ui", BEHIND_CONTROL),
+        ("kube-api", BEHIND_CONTROL),
+        ("cli", BEHIND_CONTROL),
+        ("cli", &["swarmr-control"]),
         ("volume", &["tokio"]),
     ];
     for (name, banned) in pure.chain(others) {

@@ -1,5 +1,5 @@
 //! A standalone DNS server with a given number of services, for benchmarks
-//! (`scripts/bench-network`).
+//! (`scripts/bench network`).
 //!
 //! `resolver ADDRESS SERVICES` serves clients in 127.0.0.0/8 on ADDRESS, port 61053. The services
 //! are named `s0`, `s1` and so on, and each has a VIP and ten tasks.

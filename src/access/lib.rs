@@ -9,6 +9,10 @@
 //! namespace-aware, and its operations pass [`namespaced_proposal`].
 //!
 //! Requests to the Kubernetes API pass [`rbac`] first. Their operations are then checked like any other.
+//!
+//! The checks are by subject: `service`, `container` and `host_config` for what runs, `mount`,
+//! `volume` and `file` for data, and `image`, `logging`, `route`, `node_update` and `document` for
+//! the rest.
 
 mod allow_list;
 mod container;

@@ -3,6 +3,10 @@
 //! The server serializes them, after the `render` functions have built them from the state. The
 //! client and the CLI deserialize them. They follow recorded engine responses field by field,
 //! because the published schema omits fields that clients depend on.
+//!
+//! `route` declares the endpoints, `version` the API versions, and `format` the text that the CLI
+//! and the web UI share. Each other module has the JSON of one kind of object. `http_route` is for
+//! the routes of services.
 
 pub mod alert_kind;
 pub mod attachment;

@@ -2,6 +2,10 @@
 //!
 //! `main` calls [`parse`], then either starts the daemon or calls [`run`]. `commands` has one module
 //! for each group of commands.
+//!
+//! `args` is the command tree, from which `help`, `man` and `reference` generate documentation.
+//! `connect` finds the daemon, `progress` waits for convergence, `output` formats results and
+//! errors, and `host` checks this host and starts its daemon.
 
 mod args;
 mod commands;

@@ -8,6 +8,7 @@ use std::fmt::{Result, Write as _};
 use std::path::Path;
 
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
+use test_support::golden_file;
 
 use crate::args::Cli;
 use crate::help::GROUPS;
@@ -202,19 +203,9 @@ fn inline(help: &str) -> String {
 
 #[test]
 fn the_reference_is_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/cli.md");
-    let generated = markdown();
-    if std::env::var_os("SWARMR_BLESS").is_some_and(|value| value == "1") {
-        std::fs::write(&path, &generated).unwrap();
-    }
-    let stored = std::fs::read_to_string(&path).unwrap_or_default();
-    let difference = stored
-        .lines()
-        .zip(generated.lines())
-        .find(|(old, new)| old != new);
-    assert!(
-        stored == generated,
-        "docs/cli.md is out of date; run `{BLESS}`. First changed line: {difference:?}"
+    golden_file::assert_matches(
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md"),
+        &markdown(),
     );
 }
 

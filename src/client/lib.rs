@@ -1,6 +1,9 @@
 //! A small HTTP/1.1 client, over a Unix socket or over TLS to a remote manager. The CLI uses it for
 //! the daemon and, where necessary, the local engine. The web UI uses it too. Each request has its
 //! own connection and a deadline.
+//!
+//! `connection` has the transports, `exchange` sends a request, and `streamed` reads long responses.
+//! `write` adds idempotency keys, `stale` reads without a quorum, and `deploy` deploys stacks.
 
 mod connection;
 pub mod deploy;

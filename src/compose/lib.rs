@@ -4,6 +4,9 @@
 //! parsed (`yaml`), interpolated (`variables`), normalized (`forms`) and merged with the others
 //! (`load`, `merge`). `convert` then consumes the result key by key, and `fields` reports unknown
 //! keys.
+//!
+//! `dotenv` reads files of variables, `same` compares a stack with the cluster, and `import` plans a
+//! migration from Docker Swarm.
 
 mod convert;
 mod dotenv;

@@ -4,6 +4,10 @@
 //! A front end decodes a request in its own protocol, and then reads and writes the cluster through a
 //! [`request::RequestContext`]. The daemon implements [`daemon::Control`], so this crate depends on
 //! neither the manager nor the agent.
+//!
+//! `admission` has the checks that need the cluster's state, and `status` finds problems and raises
+//! alerts. `events`, `webhooks` and `metrics` report, `certificates` obtains those of routes, and
+//! `background` starts their loops.
 
 pub mod admission;
 mod background;

@@ -2,6 +2,10 @@
 //! `run` opens the state directory, connects to the engine, starts the node if this host is in a
 //! cluster, and serves the API until it receives a signal. `lifecycle` implements joining and
 //! leaving a cluster, and `node` holds the components that run in between.
+//!
+//! `process` has the options, threads and logging, `storage` the state directory and its keys, and
+//! `host` the engine and the data plane. `peers` connects the agent to other nodes, and `control`
+//! serves the front ends.
 
 mod control;
 pub mod fuzzing;

@@ -2,7 +2,7 @@
 //!
 //! `server` accepts and routes a request, and `admit` decodes and validates its body. One of the
 //! `handlers` serves it through [`swarmr_control`], or `engine` forwards it to the local engine.
-//! The routes and JSON types are in [`swarmr_api_types`].
+//! The routes and JSON types are in [`swarmr_api_types`], from which `openapi` builds the description.
 
 mod admit;
 mod context;

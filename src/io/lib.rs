@@ -1,5 +1,9 @@
 //! Small I/O facilities that nodes and clients share: the clock, outbound HTTP, health checks,
 //! credential helpers, rate limits, byte streams and WebSockets.
+//!
+//! Outbound HTTP is in `http` (to servers outside the cluster), `probe` (to containers) and `fetch`,
+//! which all send through `http1`. `pipe`, `framing` and `websocket` adapt streams, `credential`
+//! runs Docker's helpers, and `own_thread` keeps long computations away from a runtime.
 
 pub mod clock;
 pub mod credential;

@@ -2,6 +2,10 @@
 //!
 //! Lowering is level-triggered: a native object is computed from all documents that concern it, so
 //! objects may be created in any order. [`fields`] decides which fields are accepted.
+//!
+//! `lowering` holds the context of one write. The translations are in `pod`, `workload`, `network`
+//! and `cluster`. `problems` attributes native errors to Kubernetes fields, and `bootstrap` lists
+//! the initial objects.
 
 mod bootstrap;
 mod cluster;

@@ -3,6 +3,10 @@
 //! Objects are JSON values, described by one generated table and read through [`k8s`]. A write passes through
 //! [`decode::body`], [`prune`], [`complete`], [`prepare`] and [`validate`], in that order. For a
 //! client's request, the variants named `_within` charge one [`swarmr_spec::budget::Budget`].
+//!
+//! `registry` lists the resources, `schema` their structure, and `custom` that of custom resources.
+//! `defaults` and `validation` have the rules of each kind, `patch` and `managed` the patches and
+//! server-side apply, `selector` label and field selectors, and `status` the errors.
 
 pub mod convert;
 mod custom;

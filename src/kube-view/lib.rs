@@ -3,6 +3,9 @@
 //! A view is a stored document with the values that the core owns put in, or an object that is
 //! derived from native ones. It depends on the state alone, so every manager serves the same
 //! objects, and a watch is the difference between two states. Objects are in their stored version.
+//!
+//! `kinds` dispatches to the views in `workload`, `network` and `cluster`. `pod` and `events` derive
+//! objects from tasks, `delta` finds what changed, and `table` has the columns of `kubectl get`.
 
 mod cluster;
 mod delta;

@@ -15,6 +15,10 @@
 //! | `disk_pressure`     | one term     | transfers leadership when the disk is nearly full       |
 //! | `session`           | a connection | serves an agent's session                               |
 //! | `join`, `control`   | a connection | serves joins, and other managers' proposals and reads   |
+//!
+//! `store` reads and writes the state through `state_machine` and `transport`, which adapt it to
+//! Raft. `authority` issues certificates, `returning` renews expired ones, `clone_detection` finds
+//! copied nodes, and `force_new_cluster` recovers from a lost quorum.
 
 pub mod authority;
 mod clock;

@@ -5,6 +5,11 @@
 //! nothing to do. Between passes, the planner keeps only its work queue and caches. All progress of
 //! restarts and rollouts is in the state, so a new leader continues where the old one stopped and
 //! makes the same decisions.
+//!
+//! `work_queue` decides when a service is reconciled, `reconcile` how, and `nodes` where its tasks
+//! may run. `autoscale` scales services, `error_rate` rolls back updates that fail requests, and
+//! `autopilot` chooses managers. `explain` and `convergence` answer clients, and `clock` detects
+//! jumps of the wall clock.
 
 mod autopilot;
 mod autoscale;

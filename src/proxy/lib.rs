@@ -2,6 +2,10 @@
 //!
 //! `server` accepts connections, `request` handles each request with the routes in `table`, and
 //! `backend` keeps the connections to tasks.
+//!
+//! `tls` chooses certificates, `passwords` checks basic authentication, and `hold` keeps requests
+//! for a service that is scaled to zero. `refusal` has the proxy's own responses, and `process` its
+//! process and supervisor.
 
 mod access_log;
 mod backend;

@@ -3,6 +3,9 @@
 //! The client uses the newest API version that both sides support, and at least 1.41 (engine
 //! 20.10). It negotiates again each time the engine returns, because the engine may have been
 //! upgraded. Pure functions in `create_body` and `network_body` build the request bodies.
+//!
+//! `calls` implements the trait with `network`, `volumes`, `images`, `logs` and `probe`. `observe`,
+//! `exit` and `error` interpret the engine's responses, and `sandbox` generates the sandbox's image.
 
 mod calls;
 mod create_body;

@@ -5,6 +5,10 @@
 //! Every call is safe to retry. A call whose effect is already in place succeeds, except that
 //! creating an existing container fails with `NameInUse`, and acting on a removed one fails with
 //! `NoSuchContainer`.
+//!
+//! `container`, `volume`, `probe` and `confinement` describe what is created and run. `images` is
+//! the interface for image transfers, and `counters` and `listening` read usage and ports from the
+//! kernel.
 
 pub mod confinement;
 pub mod container;

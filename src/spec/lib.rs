@@ -4,6 +4,11 @@
 //! serves the request, the replicated state and the response, and a client reads back what it sent.
 //! Defaults are supplied by accessor methods (`ServiceSpec::update_policy`, …) and are never
 //! written into the stored spec.
+//!
+//! A service's spec is in `service`, `container` and `policy`, and swarmr's own settings are in
+//! `extension`. `file`, `mount_options` and `privileges` read the parts that are stored as raw JSON.
+//! `parse` reads the values of flags, and `validate` rejects bad specs. Each other module has one
+//! kind of object or value.
 
 pub mod autopilot;
 pub mod budget;

@@ -3,6 +3,10 @@
 //! Every manager builds an identical `State` by passing the log's commands to `State::apply` in
 //! order. The tables are persistent maps that share structure, so readers, the planner and
 //! snapshots work on cheap clones and take no locks.
+//!
+//! `objects` defines the objects, `store` their tables, and `command` the operations. `apply`
+//! executes these, with addresses and ports from `allocate`. `assignment` computes what each node is
+//! sent, and `encoding`, `audit` and `backup` are formats.
 
 mod allocate;
 mod apply;

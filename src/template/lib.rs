@@ -4,6 +4,9 @@
 //! As in Go, an *action* is the code between `{{` and `}}`, and *dot* (`.`) is the current value.
 //!
 //! Templates come from users and run on managers, so time and memory are bounded by [`Limits`].
+//!
+//! `lex` and `parse` build the syntax tree, `check` checks its field names, and `eval` renders it,
+//! with `functions` and `printf`.
 
 #![expect(
     missing_debug_implementations,

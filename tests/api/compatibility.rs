@@ -1,4 +1,4 @@
-//! Each kind of difference from Docker Swarm that `scripts/test-api-compatibility` has found, with Swarm's result.
+//! Each kind of difference from Docker Swarm that `scripts/test api-compatibility` has found, with Swarm's result.
 
 use serde_json::{Value, json};
 

@@ -15,6 +15,7 @@ use swarmr::api::{EngineAddress, serve};
 use swarmr::page::WebUi;
 use swarmr::spec::{ClusterId, NetworkId, NodeId};
 use tempfile::TempDir;
+use test_support::WaitLimit;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::process::Command;
 use tokio::task::JoinHandle;
@@ -25,6 +26,7 @@ use super::fake_control::FakeControl;
 
 /// Timeout for any single step of a test, long enough for slow hosts.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const WAIT: WaitLimit = WaitLimit(WAIT_LIMIT);
 
 /// A server that shuts down when it is dropped.
 pub(crate) struct Server {
@@ -219,19 +221,6 @@ pub(crate) fn encoded(text: &str) -> String {
         }
     }
     encoded
-}
-
-/// Polls `found` until it returns a value.
-pub(crate) async fn eventually<T>(mut found: impl FnMut() -> Option<T>) -> T {
-    let search = async {
-        loop {
-            if let Some(found) = found() {
-                return found;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(WAIT_LIMIT, search).await.unwrap()
 }
 
 /// Recorded responses of a real engine.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use swarmr::api::ALERT_KINDS;
 use swarmr::metrics::{Kind, METRICS, Metric, Of};
+use test_support::golden_file;
 
 use super::harness::Server;
 
@@ -78,15 +79,8 @@ fn the_manual_lists_every_metric_and_alert() {
     let path = file("docs/monitoring.md");
     let manual = std::fs::read_to_string(&path).unwrap();
     let lists = lists();
-    let (output, listed) = manual.split_at(manual.find("\n## All metrics").unwrap());
-    if std::env::var_os("SWARMR_BLESS").is_some() {
-        std::fs::write(&path, format!("{output}{lists}")).unwrap();
-    } else {
-        assert_eq!(
-            listed, lists,
-            "if that is intended, regenerate it with SWARMR_BLESS=1"
-        );
-    }
+    let (introduction, _) = manual.split_once("\n## All metrics").unwrap();
+    golden_file::assert_matches(path, &format!("{introduction}{lists}"));
 }
 
 /// Returns the names of a metric's samples.

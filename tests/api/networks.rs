@@ -6,7 +6,7 @@ use swarmr::state::task::{Slot, TaskState};
 use swarmr::state::{Change, Op};
 
 use super::fake_control::FakeControl;
-use super::harness::{Recorded, Server, encoded, eventually, names};
+use super::harness::{Recorded, Server, WAIT, encoded, names};
 
 /// Stops a task and deletes it.
 fn end(control: &FakeControl, task: TaskId, node: NodeId) {
@@ -136,7 +136,8 @@ async fn a_network_is_removed_once_the_last_container_has_stopped() {
     let watchers = server.control.watchers();
     let stopping = async {
         let control = &server.control;
-        eventually(|| (control.watchers() > watchers).then_some(())).await;
+        WAIT.poll(|| (control.watchers() > watchers).then_some(()))
+            .await;
         end(control, task, node);
     };
     let (removed, ()) = tokio::join!(server.ask("DELETE", "/networks/app", ""), stopping);

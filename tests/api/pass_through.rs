@@ -187,7 +187,7 @@ async fn a_registry_that_does_not_answer_is_given_up() {
     assert_eq!(digest["Descriptor"]["digest"], "sha256:0");
     let skip_the_wait = async {
         let is_asked = || engine.asked().iter().any(|line| line.contains("/slow/"));
-        super::harness::eventually(|| is_asked().then_some(())).await;
+        super::harness::WAIT.poll(|| is_asked().then_some(())).await;
         tokio::time::pause();
         tokio::time::advance(std::time::Duration::from_secs(45)).await;
         tokio::time::resume();

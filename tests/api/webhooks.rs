@@ -9,7 +9,7 @@ use swarmr::state::Op;
 use swarmr::state::task::{Slot, TaskState};
 
 use super::certificates::upgrade;
-use super::harness::{Recorded, Server, eventually};
+use super::harness::{Recorded, Server, WAIT};
 use super::receiver::{Got, Receiver};
 
 #[tokio::test]
@@ -28,9 +28,9 @@ async fn an_event_is_sent_until_it_is_taken() {
         .post("/configs/create", &json!({"Name": "c", "Data": "Yw=="}))
         .await
         .expect(201);
-    eventually(|| (receiver.got().len() > 1).then_some(())).await;
+    WAIT.poll(|| (receiver.got().len() > 1).then_some(())).await;
     receiver.refuse(false);
-    let taken = eventually(|| receiver.taken("config")).await;
+    let taken = WAIT.poll(|| receiver.taken("config")).await;
     assert_eq!(taken.event()["Actor"]["Attributes"]["name"], "c");
     assert!(taken.is_signed_with(&key), "{taken:?}");
     assert!(taken.header("webhook-id").starts_with("msg_"), "{taken:?}");
@@ -39,7 +39,7 @@ async fn an_event_is_sent_until_it_is_taken() {
     }
     // The progress is committed for the next leader.
     let event = Timestamp(taken.event()["timeNano"].as_i64().unwrap());
-    eventually(|| {
+    WAIT.poll(|| {
         let state = server.control.state();
         let progress = &state.webhook("ops").unwrap().progress;
         (progress.until == event && progress.trouble.is_empty()).then_some(())
@@ -65,7 +65,7 @@ async fn flapping_service_raises_an_alert_that_is_delivered() {
             .control
             .run_task(web, Slot::Replica(slot), here, TaskState::Failed);
     }
-    let told = eventually(|| receiver.taken("alert")).await.event();
+    let told = WAIT.poll(|| receiver.taken("alert")).await.event();
     assert_eq!(told["Action"], "begin");
     assert_eq!(told["Actor"]["ID"], "service-flapping");
     let output = &told["Actor"]["Attributes"];
@@ -126,7 +126,9 @@ async fn each_format_is_used_for_tests_and_events() {
     let config = json!({"Name": "c", "Data": "Yw=="});
     server.post("/configs/create", &config).await.expect(201);
     for (format, receiver) in &formats {
-        let got = eventually(|| Some(receiver.got()).filter(|got| got.len() == 2)).await;
+        let got = WAIT
+            .poll(|| Some(receiver.got()).filter(|got| got.len() == 2))
+            .await;
         let titles = got.iter().map(|got| match *format {
             "slack" => got.event()["text"].clone(),
             "discord" => got.event()["embeds"][0]["title"].clone(),
@@ -160,7 +162,7 @@ async fn the_authorization_header_is_the_newest_version_of_a_secret() {
     receiver.refuse(true);
     let config = json!({"Name": "c", "Data": "Yw=="});
     server.post("/configs/create", &config).await.expect(201);
-    let refused = eventually(|| receiver.got().pop()).await;
+    let refused = WAIT.poll(|| receiver.got().pop()).await;
     assert_eq!(refused.header("authorization"), "Bearer hunter2");
     let previous = server.control.state().find_secret("token").unwrap().clone();
     server.control.apply(Op::RenewSecret {
@@ -173,6 +175,8 @@ async fn the_authorization_header_is_the_newest_version_of_a_secret() {
         }),
     });
     let is_renewed = |got: &Got| got.header("authorization") == "Bearer new";
-    let retried = eventually(|| receiver.got().into_iter().find(is_renewed)).await;
+    let retried = WAIT
+        .poll(|| receiver.got().into_iter().find(is_renewed))
+        .await;
     assert_eq!(retried.header("webhook-id"), refused.header("webhook-id"));
 }

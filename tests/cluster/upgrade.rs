@@ -1,6 +1,6 @@
 //! Tests clusters that mix the previous release and this one.
 //!
-//! `scripts/test-upgrade` runs these tests. They need the previous release's binary, whose path is
+//! `scripts/test upgrade` runs these tests. They need the previous release's binary, whose path is
 //! in `SWARMR_FORMER`. If that release has a lower format level than this one, the cluster's level
 //! rises and ends downgrades. If it has the same level, both releases stay interchangeable.
 
@@ -46,7 +46,7 @@ pub(crate) fn this() -> &'static Path {
 
 pub(crate) fn former() -> PathBuf {
     let path = std::env::var_os("SWARMR_FORMER");
-    path.expect("scripts/test-upgrade sets the path").into()
+    path.expect("scripts/test upgrade sets the path").into()
 }
 
 /// Returns the format level of a cluster that the previous release initializes.
@@ -154,7 +154,7 @@ fn wait_for_newest_level(local: &Local) {
 }
 
 #[test]
-#[ignore = "needs the previous release: scripts/test-upgrade"]
+#[ignore = "needs the previous release: scripts/test upgrade"]
 fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     let former = former();
     let previous_level = previous_level();
@@ -256,7 +256,7 @@ fn assert_downgrade_is_refused(local: &Local, previous: &Path) {
 }
 
 #[test]
-#[ignore = "needs the previous release: scripts/test-upgrade"]
+#[ignore = "needs the previous release: scripts/test upgrade"]
 fn previous_release_joins_as_a_manager_only_at_the_same_level() {
     if previous_level() < ClusterVersion::NEWEST {
         lower_level_may_work_for_this_one_but_not_manage_with_it();

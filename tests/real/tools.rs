@@ -1,4 +1,4 @@
-//! Programs of Docker's ecosystem, unmodified. `scripts/test-docker-tools` runs these tests.
+//! Programs of Docker's ecosystem, unmodified. `scripts/test docker-tools` runs these tests.
 
 use std::fs;
 use std::path::Path;
@@ -28,7 +28,7 @@ fn docker(host: &Host, line: &str) -> Result<String> {
 }
 
 #[test]
-#[ignore = "needs conda-forge's docker-compose: run scripts/test-docker-tools"]
+#[ignore = "needs conda-forge's docker-compose: run scripts/test docker-tools"]
 fn compose_reaches_a_service_on_an_external_overlay() {
     let hosts = cluster(2).unwrap();
     hosts.explain(compose_up(&hosts)).unwrap();
@@ -80,7 +80,7 @@ fn compose_up(hosts: &Hosts) -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs conda-forge's traefik: run scripts/test-docker-tools"]
+#[ignore = "needs conda-forge's traefik: run scripts/test docker-tools"]
 fn traefik_loses_no_request_in_an_update_or_a_daemon_restart() {
     let hosts = cluster(1).unwrap();
     hosts.explain(traefik(&hosts)).unwrap();

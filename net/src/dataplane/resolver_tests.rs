@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::client::send_one;
 use super::message::{GENERATION, PlaneRequest};
 use super::server::socket_in;
-use super::tests::{WAIT_LIMIT, listens, names, remote, resolve_at, start, until};
+use super::tests::{WAIT, WAIT_LIMIT, listens, names, remote, resolve_at, start};
 use crate::dns::{DNS_PORT, LISTEN_PORT, Table};
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
@@ -69,7 +69,8 @@ async fn a_predecessor_is_not_retired_by_the_names_that_precede_the_rules() {
     timeout(WAIT_LIMIT, predecessor).await.unwrap().unwrap();
     // A child that another test has just forked holds copies of all sockets until it executes its
     // program. The kernel would deliver some queries to the predecessor's copy.
-    until("only the successor has a socket", || udp_sockets() == 1).await;
+    WAIT.until("only the successor has a socket", || udp_sockets() == 1)
+        .await;
     assert_eq!(resolve_at(GATEWAY, LISTEN_PORT).await, WEB);
     UdpSocket::bind((Ipv4Addr::UNSPECIFIED, DNS_PORT)).unwrap();
 }

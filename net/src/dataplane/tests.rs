@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
+use test_support::WaitLimit;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -19,6 +20,7 @@ use crate::dns::{DnsNetwork, LISTEN_PORT, Table};
 use crate::fence::DesiredFence;
 
 pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(20);
+pub(super) const WAIT: WaitLimit = WaitLimit(WAIT_LIMIT);
 
 pub(super) fn start(generation: u32, folder: &Path) -> (JoinHandle<()>, CancellationToken) {
     let stop = CancellationToken::new();
@@ -30,20 +32,9 @@ pub(super) fn start(generation: u32, folder: &Path) -> (JoinHandle<()>, Cancella
     (process, stop)
 }
 
-pub(super) async fn until(what: &str, ready: impl Fn() -> bool) {
-    let start = std::time::Instant::now();
-    while !ready() {
-        assert!(
-            start.elapsed() < WAIT_LIMIT,
-            "timed out waiting until: {what}"
-        );
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-}
-
 pub(super) async fn listens(generation: u32, folder: &Path) {
     let path = socket_in(folder, generation);
-    until("the process listens", || path.exists()).await;
+    WAIT.until("the process listens", || path.exists()).await;
 }
 
 /// Returns a client that cannot start a process.
@@ -241,7 +232,7 @@ async fn a_process_of_another_generation_hands_over() {
     assert!(socket_in(folder.path(), older).exists());
     daemon.name(&Table::default()).await.unwrap();
     // The old process is retired, and waits for its last connection.
-    until("the old entry is no longer visible", || {
+    WAIT.until("the old entry is no longer visible", || {
         !socket_in(folder.path(), older).exists()
     })
     .await;

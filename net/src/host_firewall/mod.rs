@@ -53,6 +53,7 @@ impl fmt::Display for Port {
 
 /// The program with which an administrator changes a chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Frontend {
     Ufw,
     Iptables,
@@ -139,6 +140,7 @@ impl Frontend {
 
 /// The ports that one chain blocks.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClosedPorts {
     pub frontend: Frontend,
     pub ports: Vec<Port>,

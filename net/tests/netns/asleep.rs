@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::thread;
 
 use crate::containers::{Datagrams, Server, assert_unreachable, call, hear};
-use crate::lab::{Lab, eventually};
+use crate::lab::{Lab, WAIT};
 use crate::site::Site;
 use crate::wants::{self, Overlay};
 
@@ -45,7 +45,7 @@ fn callers_wait_for_a_task_and_are_reported() {
     });
     for host in [0, 2] {
         let host = &site.lab.hosts[host];
-        eventually("the waiting connection is reported", || {
+        WAIT.block_until("the waiting connection is reported", || {
             host.called() == [service].into()
         });
     }
@@ -61,7 +61,7 @@ fn callers_wait_for_a_task_and_are_reported() {
         assert!(replies.starts_with("c "), "{replies}");
     }
     for host in &site.lab.hosts {
-        eventually("no connection is waiting", || host.called().is_empty());
+        WAIT.block_until("no connection is waiting", || host.called().is_empty());
     }
     // From now on the kernel balances, and servers see the client's address.
     assert_eq!(hear(&container, service, 8080), "c 10.0.1.11");

@@ -7,14 +7,14 @@ use std::time::Instant;
 use net::balance::Protocol;
 
 use crate::containers::{Datagrams, Server, assert_unreachable, call, call_from, hear, start_udp};
-use crate::lab::{Lab, WAIT_LIMIT, eventually, exec, inside, ip};
+use crate::lab::{Lab, WAIT, WAIT_LIMIT, exec, inside, ip};
 use crate::site::{CLIENT, DRAWS, Site, said, set};
 use crate::wants::{Overlay, published, want};
 
 /// Waits until the port is free. A child process that another test is spawning may briefly keep the
 /// closed socket open.
 fn free(space: &str, port: u16) {
-    eventually("the port is free", || {
+    WAIT.block_until("the port is free", || {
         inside(space, || {
             let address = ("0.0.0.0", port);
             TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()

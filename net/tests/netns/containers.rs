@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use socket2::{Domain, SockRef, Socket, Type};
 
-use crate::lab::{enter, eventually, inside};
+use crate::lab::{WAIT, enter, inside};
 
 /// A timeout that only unanswered requests reach.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -170,7 +170,7 @@ impl Knock {
         stream.set_read_timeout(Some(DEADLINE))?;
         let mut output = String::new();
         // Connecting may need a retransmitted SYN.
-        eventually("connected", || stream.peer_addr().is_ok());
+        WAIT.block_until("connected", || stream.peer_addr().is_ok());
         stream.read_to_string(&mut output)?;
         Ok(output)
     }

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 
 use net::balance::ProxyProtocol;
 
-use crate::lab::{eventually, exec, inside};
+use crate::lab::{WAIT, exec, inside};
 use crate::site::Site;
 
 const DAY_S: u64 = 24 * 3600;
@@ -39,7 +39,7 @@ fn an_idle_connection_is_known_for_days_on_every_host_that_it_passes() {
     let outside = site.lab.outside();
     let mut balanced = open(&outside, receiver.address, 80);
     for (space, port) in [(&receiver.space, 80), (serving, 8080)] {
-        eventually("the conntrack entry has a timeout of days", || {
+        WAIT.block_until("the conntrack entry has a timeout of days", || {
             let left = remembered(space, port);
             !left.is_empty() && left.iter().all(|left| *left > DAY_S)
         });
@@ -47,7 +47,7 @@ fn an_idle_connection_is_known_for_days_on_every_host_that_it_passes() {
     // The host relays this one as two connections, both with keepalives.
     let mut relayed = open(&outside, receiver.address, 81);
     for port in [81, 8080] {
-        eventually("both conntrack entries have a timeout of days", || {
+        WAIT.block_until("both conntrack entries have a timeout of days", || {
             let left = remembered(&receiver.space, port);
             !left.is_empty() && left.iter().all(|left| *left > DAY_S)
         });

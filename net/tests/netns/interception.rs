@@ -9,7 +9,7 @@ use hickory_proto::rr::RecordType;
 use net::datapath::DesiredState;
 use net::dns::LISTEN_PORT;
 
-use crate::lab::{Lab, WAIT_LIMIT, eventually, exec, inside, ip};
+use crate::lab::{Lab, WAIT, WAIT_LIMIT, exec, inside, ip};
 use crate::names::{addresses, ask, ask_tcp, code, mock_resolver, outside_address, question, site};
 use crate::wants::{Overlay, want};
 
@@ -112,7 +112,7 @@ fn overlay_names_come_first_and_the_engine_answers_the_rest() {
 
     // The entry moves to the container's other address, on an internal network.
     lab.hosts[0].apply(intercepting(overlays, &[(closed.ip(11), &container)]));
-    eventually("the first listener is closed", || {
+    WAIT.block_until("the first listener is closed", || {
         exec(&container.space, "ss", "-Hlun")
             .matches(&format!(":{LISTEN_PORT}"))
             .count()
@@ -124,7 +124,7 @@ fn overlay_names_come_first_and_the_engine_answers_the_rest() {
     lab.hosts[0].apply(intercepting(overlays, &[]));
     assert!(!container.has_rules());
     assert_eq!(container.resolve("db."), [FROM_ENGINE]);
-    eventually("the listener is closed", || !container.has_listener());
+    WAIT.block_until("the listener is closed", || !container.has_listener());
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn rules_outlive_the_resolver_and_follow_the_pid() {
     let want = intercepting([&open, &closed], &[(open.ip(11), &first)]);
     lab.hosts[0].apply(want.clone());
     lab.hosts[0].stop();
-    eventually("the listener is closed", || !first.has_listener());
+    WAIT.block_until("the listener is closed", || !first.has_listener());
     assert!(first.has_rules());
     lab.hosts[0].apply(want);
     assert_eq!(first.resolve("web."), [open.ip(100)]);
@@ -193,7 +193,7 @@ fn a_client_that_reuses_its_source_port_follows_the_rules() {
     lab.hosts[0].apply(intercepting([&open, &closed], &[(open.ip(11), &container)]));
     assert_eq!(resolve(), [open.ip(100)]);
     lab.hosts[0].apply(intercepting([&open, &closed], &[]));
-    eventually("the listener is closed", || !container.has_listener());
+    WAIT.block_until("the listener is closed", || !container.has_listener());
     assert_eq!(resolve(), [FROM_ENGINE]);
 }
 

@@ -13,10 +13,12 @@ use std::time::{Duration, Instant};
 
 use net::datapath::{Comparison, DataPath, DesiredState, Stats};
 use nix::sched::{CloneFlags, setns};
+use test_support::WaitLimit;
 use tokio::runtime::{Builder, Runtime};
 
 /// Timeout for anything that a test waits for.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(20);
+pub(crate) const WAIT: WaitLimit = WaitLimit(WAIT_LIMIT);
 
 static LABS: AtomicU32 = AtomicU32::new(0);
 
@@ -349,18 +351,6 @@ pub(crate) fn inside<T: Send>(space: &str, work: impl FnOnce() -> T + Send) -> T
             Err(panic) => std::panic::resume_unwind(panic),
         }
     })
-}
-
-/// Waits until `ready` returns true.
-pub(crate) fn eventually(what: &str, mut ready: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !ready() {
-        assert!(
-            start.elapsed() < WAIT_LIMIT,
-            "timed out waiting until: {what}"
-        );
-        thread::sleep(Duration::from_millis(5));
-    }
 }
 
 /// Runs `ip` in a namespace.

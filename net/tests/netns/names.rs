@@ -11,7 +11,7 @@ use net::balance::Protocol;
 use net::dns::StackNames;
 
 use crate::containers::{Server, hear};
-use crate::lab::{Lab, WAIT_LIMIT, eventually, inside};
+use crate::lab::{Lab, WAIT, WAIT_LIMIT, inside};
 use crate::wants::{Overlay, published, vip, want};
 
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -316,7 +316,7 @@ fn the_resolver_is_where_a_bridge_will_be() {
     let caller = lab.add_container(0, &[("dpbr3", late.ip(11))]);
     // No further apply: the data path notices the bridge and redirects port 53 on it.
     let query = question("web.", RecordType::A);
-    eventually("port 53 is redirected", || {
+    WAIT.block_until("port 53 is redirected", || {
         try_ask(&caller, late.ip(1), &query, Duration::from_millis(200)).is_some()
     });
     let answer = ask(&caller, late.ip(1), "web.", RecordType::A);

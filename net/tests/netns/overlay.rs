@@ -5,7 +5,7 @@ use std::slice::from_ref;
 use net::datapath::DesiredState;
 
 use crate::containers::{Server, assert_unreachable, call, hear};
-use crate::lab::{Lab, eventually, exec, ip};
+use crate::lab::{Lab, WAIT, exec, ip};
 use crate::wants::{Overlay, want};
 
 /// Creates two hosts with one container each on one overlay, and applies the data path.
@@ -103,7 +103,7 @@ fn check_without_repair_changes_nothing() {
     let lost = ["set /proc/sys/net/ipv4/ip_forward to 1"];
     // Late events from the new devices occasionally trigger a repair. A comparison that repaired
     // would do so every time.
-    eventually("a second check finds the same drift", || {
+    WAIT.block_until("a second check finds the same drift", || {
         exec(&host.space, "sysctl", "-qw net.ipv4.ip_forward=0");
         [host.compare(), host.compare()] == [lost, lost]
     });
@@ -151,7 +151,7 @@ fn recreated_bridge_is_rejoined_automatically() {
     ip(&second, "link set eth0 down");
     lab.add_bridge(1, &bridge, overlay.ip(2));
     let again = lab.add_container(1, &[(&bridge, overlay.ip(22))]);
-    eventually("the new bridge is joined", || {
+    WAIT.block_until("the new bridge is joined", || {
         call(&again, overlay.ip(11), 8080).is_ok()
     });
 }
@@ -174,7 +174,7 @@ fn new_container_port_gets_hairpin_automatically() {
     let bridge = overlay.bridge();
     lab.add_container(0, &[(&bridge, overlay.ip(12))]);
     let space = &lab.hosts[0].space;
-    eventually("hairpin at the new port", || {
+    WAIT.block_until("hairpin at the new port", || {
         exec(space, "bridge", "-d link show dev v10.0.1.12").contains("hairpin on")
     });
 }
@@ -209,7 +209,7 @@ fn removing_everything_leaves_nothing() {
     let space = lab.hosts[0].space.clone();
     ip(&space, "link set dpbr1 address 02:42:0a:00:01:01 mtu 1450");
     let port = "v10.0.1.11";
-    eventually("the container's port is up", || {
+    WAIT.block_until("the container's port is up", || {
         exec(&space, "bridge", "link").contains(&format!("{port}@"))
             && exec(&space, "bridge", "link").contains("forwarding")
     });

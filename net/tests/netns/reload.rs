@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use crate::containers::{Server, hear};
-use crate::lab::{eventually, exec, ip};
+use crate::lab::{WAIT, exec, ip};
 use crate::nodes::{APP, ENGINES, Nodes};
 use crate::reach::{Kind, Probe, check};
 
@@ -86,7 +86,7 @@ fn a_flush_is_noticed_without_a_request() {
     let host = &nodes.lab.hosts[0].space;
     let before = iptables_rules(host);
     exec(host, "nft", "flush ruleset");
-    eventually("both rulesets are back", || {
+    WAIT.block_until("both rulesets are back", || {
         exec(host, "nft", "list tables").contains("ip6 swarmr") && iptables_rules(host) == before
     });
 }

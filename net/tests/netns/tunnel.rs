@@ -13,7 +13,7 @@ use net::tunnel::{DEVICE, KernelTunnel, PrivateKey};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::containers::{Datagrams, Load, Server, hear, start_udp};
-use crate::lab::{Lab, eventually, exec, inside, ip};
+use crate::lab::{Lab, WAIT, exec, inside, ip};
 use crate::overlay::{pair, pair_with};
 use crate::wants::{Overlay, key, want};
 
@@ -35,7 +35,7 @@ fn kernel_can() -> bool {
         .unwrap();
     let can = runtime.block_on(KernelTunnel::open()).unwrap().is_some();
     if !can {
-        eprintln!("skipped in part: this kernel has no WireGuard; scripts/test-kernels has one");
+        eprintln!("skipped in part: this kernel has no WireGuard; scripts/test kernels has one");
     }
     can
 }
@@ -233,7 +233,7 @@ fn without_its_device_nothing_leaves_and_it_is_made_again() {
     let capture = Capture::start(&lab);
     lab.hosts[0].stop();
     let gone = || !exec(&lab.hosts[0].space, "ip", "-o link").contains(DEVICE);
-    eventually("the device is gone", gone);
+    WAIT.block_until("the device is gone", gone);
     let datagram = inside(&first, || UdpSocket::bind("0.0.0.0:0").unwrap());
     for _ in 0..50 {
         let canary = CANARY.as_bytes();
@@ -245,7 +245,7 @@ fn without_its_device_nothing_leaves_and_it_is_made_again() {
         format!("{CANARY} 10.0.1.11")
     );
     ip(&lab.hosts[0].space, &format!("link del {DEVICE}"));
-    eventually("the tunnel is restored", || {
+    WAIT.block_until("the tunnel is restored", || {
         crate::containers::call(&first, overlay.ip(21), 8080).is_ok()
     });
     let packets = capture.end();
@@ -276,7 +276,7 @@ fn kernel_tunnel_needs_no_process_and_leaves_nothing_behind() {
     assert!(call().is_ok());
 
     ip(&lab.hosts[0].space, &format!("link del {DEVICE}"));
-    eventually("the tunnel is restored", || call().is_ok());
+    WAIT.block_until("the tunnel is restored", || call().is_ok());
 
     // Switch to user space and back, as after a change of kernel.
     for (in_user_space, kind) in [(&[0][..], "tun"), (&[], "wireguard")] {
@@ -286,7 +286,7 @@ fn kernel_tunnel_needs_no_process_and_leaves_nothing_behind() {
         lab.hosts[0].apply(want(from_ref(&other), 0, 2));
         let device = device(&lab.hosts[0].space);
         assert!(device.contains(kind), "{device}");
-        eventually(
+        WAIT.block_until(
             "traffic resumes over the other tunnel implementation",
             || call().is_ok(),
         );
@@ -331,7 +331,7 @@ fn change_keys(in_user_space: &'static [usize]) {
                 lab.hosts[host].apply(wanted(host, &keys, ours, theirs));
                 // Wait for a call that started after the change, besides the one in progress.
                 let before = load.calls();
-                eventually("calls after a change", || load.calls() >= before + 2);
+                WAIT.block_until("calls after a change", || load.calls() >= before + 2);
             }
         }
         keys = [keys[1].clone(), PrivateKey::generate()];

@@ -8,7 +8,7 @@ use net::balance::{
 };
 
 use crate::containers::{Datagrams, Load, Server, assert_unreachable, call, hear, start_udp};
-use crate::lab::{eventually, exec, inside};
+use crate::lab::{WAIT, exec, inside};
 use crate::site::{CLIENT, DRAWS, Site, said, set};
 use crate::wants::vip;
 
@@ -136,7 +136,7 @@ fn switching_backends_fails_no_request_and_changes_no_rule() {
         assert_eq!(name(&replies), ["blue", "green"][round % 2]);
     }
     for load in [v4, v6, outer] {
-        eventually("the client has made requests", || load.calls() > 10);
+        WAIT.block_until("the client has made requests", || load.calls() > 10);
         let failed: Vec<_> = load.end().into_iter().filter_map(Result::err).collect();
         assert!(failed.is_empty(), "{failed:?}");
     }

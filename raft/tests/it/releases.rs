@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use raft::{Former, Seal, Sealing, salvage};
+use test_support::golden_file;
 
 use crate::support::{CALM, Cluster, Store};
 
@@ -48,7 +49,7 @@ async fn write(into: &Path) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn logs_and_snapshots_of_every_release_are_read() {
     let next = formats().join("next/raft");
-    if std::env::var_os("SWARMR_BLESS").is_some() && !next.exists() {
+    if golden_file::is_blessing() && !next.exists() {
         write(&next).await;
     }
     let releases = fs::read_dir(formats()).unwrap();

@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout};
 use tokio::sync::{Mutex, OnceCell};
 
-use crate::fixture::eventually;
+use crate::fixture::WAIT;
 
 /// An image that runs until it receives SIGTERM, and then exits.
 pub(crate) const SERVE: &str = "swarmr-test/serve:1";
@@ -144,7 +144,7 @@ impl Engine {
     }
 
     async fn wait_until_it_answers(&self) {
-        eventually("the engine answers", async || {
+        WAIT.eventually("the engine answers", async || {
             let client =
                 bollard::Docker::connect_with_unix(&self.socket(), 5, bollard::API_DEFAULT_VERSION)
                     .ok()?;

@@ -15,7 +15,7 @@ use swarmr_state::assignment::AssignedFile;
 use swarmr_state::objects::task::TaskState;
 
 use crate::engine;
-use crate::fixture::{Fixture, eventually, reaches, report_of};
+use crate::fixture::{Fixture, WAIT, reaches, report_of};
 
 const CANARY: &str = "correct-horse-battery";
 
@@ -69,14 +69,15 @@ async fn a_node_that_lost_its_files_waits_for_a_manager_to_send_them() {
 
     engine.come_back();
     let agent = fixture.start(dir.path(), engine, &driver);
-    let waiting = eventually("the task reports what it waits for", async || {
-        report_of(&agent, task).filter(|report| {
-            report
-                .err
-                .contains("waiting for a manager to send secret it")
+    let waiting = WAIT
+        .eventually("the task reports what it waits for", async || {
+            report_of(&agent, task).filter(|report| {
+                report
+                    .err
+                    .contains("waiting for a manager to send secret it")
+            })
         })
-    })
-    .await;
+        .await;
     assert_eq!(waiting.state, TaskState::Preparing);
     agent.assign(fixture.assignment());
     reaches(&agent, task, TaskState::Running).await;
@@ -166,7 +167,7 @@ mod real {
             fixture.forget(task);
         }
         agent.assign(fixture.assignment());
-        eventually("its files are gone", async || {
+        WAIT.eventually("its files are gone", async || {
             (!root.exists()).then_some(())
         })
         .await;

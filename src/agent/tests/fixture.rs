@@ -28,24 +28,11 @@ use swarmr_state::objects::certificate::AssignedTrust;
 use swarmr_state::objects::level::ClusterVersion;
 use swarmr_state::objects::members::ClusterMembers;
 use swarmr_state::objects::task::{Attachment, Slot, TaskState};
+use test_support::WaitLimit;
 
 /// Timeout for a condition to become true, generous enough for a busy host.
 const WAIT_LIMIT: Duration = Duration::from_secs(120);
-
-/// Polls until `look` returns a value.
-pub(crate) async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let start = Instant::now();
-    loop {
-        if let Some(found) = look().await {
-            return found;
-        }
-        assert!(
-            start.elapsed() < WAIT_LIMIT,
-            "timed out waiting until: {what}"
-        );
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
+pub(crate) const WAIT: WaitLimit = WaitLimit(WAIT_LIMIT);
 
 /// The minimal manager state needed to build one node's assignments.
 #[derive(Debug, Clone)]
@@ -408,7 +395,7 @@ pub(crate) fn report_of(agent: &Agent, task: TaskId) -> Option<TaskReport> {
 /// Waits until the agent reports `state` for a task.
 pub(crate) async fn reaches(agent: &Agent, task: TaskId, state: TaskState) -> TaskReport {
     let mut last = None;
-    eventually(&format!("{task} becomes {state:?}"), async || {
+    WAIT.eventually(&format!("{task} becomes {state:?}"), async || {
         let report = report_of(agent, task)?;
         if last.as_ref() != Some(&report) {
             eprintln!("{report:?}");

@@ -13,7 +13,7 @@ use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::TaskState;
 
 use crate::engine;
-use crate::fixture::{Fixture, eventually, reaches, report_of};
+use crate::fixture::{Fixture, WAIT, reaches, report_of};
 
 #[tokio::test]
 async fn tasks_run_are_adopted_by_a_new_agent_and_go() {
@@ -53,7 +53,7 @@ async fn tasks_run_are_adopted_by_a_new_agent_and_go() {
     }
     fixture.networks.clear();
     agent.assign(fixture.assignment());
-    eventually("nothing is left", async || {
+    WAIT.eventually("nothing is left", async || {
         let docker = docker();
         let containers = docker.list(fixture.cluster).await.unwrap();
         let networks = docker.list_networks(fixture.cluster).await.unwrap();
@@ -117,7 +117,7 @@ async fn init_containers_share_the_tasks_mounts_and_are_gone_when_it_runs() {
     }
     fixture.networks.clear();
     agent.assign(fixture.assignment());
-    eventually("nothing is left", async || {
+    WAIT.eventually("nothing is left", async || {
         let left = docker().list(fixture.cluster).await.unwrap();
         left.is_empty().then_some(())
     })

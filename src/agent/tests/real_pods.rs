@@ -13,7 +13,7 @@ mod real {
     use swarmr_state::objects::task::TaskState;
 
     use crate::engine;
-    use crate::fixture::{Fixture, eventually, reaches};
+    use crate::fixture::{Fixture, WAIT, reaches};
 
     #[tokio::test]
     async fn containers_share_namespaces_and_volumes_across_a_restart() {
@@ -158,7 +158,7 @@ mod real {
         let containers = done.container.unwrap().detail.unwrap().containers;
         fixture.forget(task);
         agent.assign(fixture.assignment());
-        eventually("nothing is left", async || {
+        WAIT.eventually("nothing is left", async || {
             let left = docker.list(fixture.cluster).await.unwrap();
             left.is_empty().then_some(())
         })

@@ -26,6 +26,7 @@ use swarmr_state::objects::task::{
 };
 use swarmr_state::testing::{add_node, begun_by};
 use swarmr_state::{Change, ClusterVersion, Command, Op, Reply, State};
+use test_support::golden_file;
 
 use super::{cluster, node, routes};
 use crate::certificates::testing;
@@ -413,12 +414,7 @@ fn a_page_is_as_it_always_was() {
     );
     let text = page().replace(&program, r#"version="1.2.3",level="9""#);
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("metrics/golden.txt");
-    if std::env::var_os("SWARMR_BLESS").is_some() {
-        return std::fs::write(path, text).unwrap();
-    }
-    let golden = std::fs::read_to_string(path).unwrap();
-    let missing: Vec<&str> = golden.lines().filter(|line| !text.contains(line)).collect();
-    assert!(text == golden, "missing: {missing:#?}\nnow:\n{text}");
+    golden_file::assert_matches(path, &text);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 use swarmr_kube_model::Registry;
+use test_support::golden_file;
 
 use super::rule::When;
 use super::*;
@@ -141,9 +142,5 @@ fn the_manual_matches_the_table() {
         env!("CARGO_MANIFEST_DIR"),
         "/../../docs/kubernetes-fields.md"
     );
-    if std::env::var_os("SWARMR_BLESS").is_some() {
-        std::fs::write(path, manual()).unwrap();
-    }
-    let stored = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(stored == manual(), "regenerate {path} with SWARMR_BLESS=1");
+    golden_file::assert_matches(path, &manual());
 }

@@ -1,4 +1,4 @@
-//! Replays writes whose results Kubernetes 1.34 gave. `scripts/test-kubernetes-compatibility --record`
+//! Replays writes whose results Kubernetes 1.34 gave. `scripts/test kubernetes-compatibility --record`
 //! writes the recordings.
 
 use serde_json::{Value, json};

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use test_support::WaitLimit;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -139,12 +140,9 @@ async fn apply(client: &Client, config: Config) -> Status {
 }
 
 async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
-    let polling = async {
-        while !holds().await {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(WAIT_LIMIT, polling).await.unwrap();
+    WaitLimit(WAIT_LIMIT)
+        .eventually("the proxy changes", async || holds().await.then_some(()))
+        .await;
 }
 
 async fn is_closed(address: SocketAddr) -> bool {

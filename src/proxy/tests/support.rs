@@ -15,6 +15,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
+use test_support::WaitLimit;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
@@ -26,20 +27,15 @@ use crate::limits::Limits;
 use crate::{Backend, Certificate, Config, Proxy, Route, Target};
 
 pub(super) const SHORT: Duration = Duration::from_millis(100);
+const WAIT: WaitLimit = WaitLimit(Duration::from_secs(12));
 
 /// Fails the test instead of letting it hang.
 pub(super) async fn soon<T>(future: impl Future<Output = T>) -> T {
-    let result = tokio::time::timeout(Duration::from_secs(12), future).await;
-    result.expect("timed out")
+    WAIT.within("the proxy responds", future).await
 }
 
 pub(super) async fn until(condition: impl Fn() -> bool) {
-    soon(async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    })
-    .await;
+    WAIT.until("the proxy changes", condition).await;
 }
 
 pub(super) fn limits() -> Limits {

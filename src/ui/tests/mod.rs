@@ -20,6 +20,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{NodeId, TaskId, Timestamp};
 use swarmr_state::objects::alert::Severity;
 use swarmr_state::{Alert, State};
+use test_support::golden_file;
 
 use self::made_up::{SECOND, WEB, cluster, furnished};
 use crate::context::{ViewContext, ViewData};
@@ -161,12 +162,7 @@ fn compare(ctx: &ViewContext, views: &[(&str, View)]) -> Vec<String> {
         let golden = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("tests/golden")
             .join(format!("{name}.html"));
-        if std::env::var_os("SWARMR_BLESS").is_some() {
-            fs::write(&golden, &drawn).unwrap();
-        }
-        if fs::read_to_string(&golden).unwrap_or_default() != drawn {
-            differ.push(format!("{name}.html is now\n{drawn}"));
-        }
+        differ.extend(golden_file::compare(&golden, &drawn));
     }
     differ
 }

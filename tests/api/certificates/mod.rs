@@ -17,7 +17,7 @@ use swarmr_state::objects::routing::{IssueFailure, IssuedCertificate};
 use swarmr_state::{ClusterVersion, Op};
 
 use self::acme_server::{AcmeServer, TOKEN};
-use super::harness::{Server, eventually, service};
+use super::harness::{Server, WAIT, service};
 
 const HOST: &str = "shop.test";
 
@@ -101,7 +101,7 @@ async fn add_route(server: &Server, host: &str, tls: &str) {
 }
 
 async fn issued(server: &Server, host: &str) -> IssuedCertificate {
-    eventually(|| {
+    WAIT.poll(|| {
         server
             .control
             .state()
@@ -113,7 +113,7 @@ async fn issued(server: &Server, host: &str) -> IssuedCertificate {
 }
 
 async fn failure(server: &Server) -> IssueFailure {
-    eventually(|| {
+    WAIT.poll(|| {
         server
             .control
             .state()
@@ -149,7 +149,9 @@ async fn validation_waits_for_every_proxy_and_survives_rejected_nonces() {
     let server = manager_with_workers(&acme, &[worker]);
     report_proxy(&server, worker, 0);
     add_route(&server, HOST, "acme").await;
-    let challenge = eventually(|| server.control.state().route_challenge(HOST).cloned()).await;
+    let challenge = WAIT
+        .poll(|| server.control.state().route_challenge(HOST).cloned())
+        .await;
     assert_eq!(challenge.token, TOKEN);
     assert!(challenge.answer.starts_with("t0ken."), "{challenge:?}");
     let index = server.control.state().index();
@@ -184,7 +186,7 @@ async fn a_new_leader_renews_with_the_same_account() {
     set_routing(&new, |routing| {
         routing.acme_email = Some("ops@shop.test".to_owned())
     });
-    let second = eventually(|| {
+    let second = WAIT.poll(|| {
         let issued = new.control.state().route_certificate(HOST)?.issued.clone();
         issued.filter(|it| *it != first)
     });
@@ -197,7 +199,7 @@ async fn a_new_leader_renews_with_the_same_account() {
 }
 
 async fn reissued(server: &Server, previous: &IssuedCertificate) -> IssuedCertificate {
-    eventually(|| {
+    WAIT.poll(|| {
         let issued = server
             .control
             .state()
@@ -234,7 +236,7 @@ async fn an_emergency_rotation_replaces_the_account_and_revokes_certificates() {
     server.control.rotate_in_emergency();
 
     assert_ne!(reissued(&server, &first).await.key, first.key);
-    let revoked = eventually(|| acme.lock().revoked.pop()).await;
+    let revoked = WAIT.poll(|| acme.lock().revoked.pop()).await;
     let leaf = CertificateDer::from_pem_slice(first.chain.as_bytes()).unwrap();
     assert_eq!(revoked, leaf.as_ref());
     let seen = acme.lock();
@@ -297,7 +299,7 @@ async fn a_certificate_is_removed_when_it_is_due_and_has_no_route() {
         .ask("DELETE", "/services/shop-test", "")
         .await
         .expect(200);
-    eventually(|| {
+    WAIT.poll(|| {
         server
             .control
             .state()

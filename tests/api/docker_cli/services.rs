@@ -4,7 +4,7 @@ use swarmr::state::task::{Slot, TaskState};
 use tokio::time::timeout;
 
 use super::{Docker, clients};
-use crate::api::harness::{Recorded, Server, WAIT_LIMIT, eventually};
+use crate::api::harness::{Recorded, Server, WAIT, WAIT_LIMIT};
 
 #[tokio::test]
 async fn services_are_made_shown_scaled_and_removed() {
@@ -138,7 +138,9 @@ async fn a_client_that_waits_sees_its_service_converge() {
         let control = server.control.clone();
         // Simulate the planner and two agents.
         let planning = tokio::spawn(async move {
-            let web = eventually(|| Some(control.state().find_service("web").ok()?.id)).await;
+            let web = WAIT
+                .poll(|| Some(control.state().find_service("web").ok()?.id))
+                .await;
             for number in 1..=2 {
                 control.run_task(web, Slot::Replica(number), node, TaskState::Running);
             }

@@ -1,4 +1,4 @@
-//! Benchmarks of the planner's speed and the state's memory use. `scripts/bench-core` runs them.
+//! Benchmarks of the planner's speed and the state's memory use. `scripts/bench core` runs them.
 //!
 //! Everything runs in one process with a simulated clock: commands are applied, the leader plans
 //! until it has no more changes, and agents report instantly. Planning and applying are timed

@@ -1,4 +1,4 @@
-//! Benchmarks of the managers with many tasks and many nodes. `scripts/bench-scale` runs them.
+//! Benchmarks of the managers with many tasks and many nodes. `scripts/bench scale` runs them.
 
 mod agents;
 mod many_nodes;

@@ -1,4 +1,4 @@
-"""Compares swarmr's Kubernetes API with the reference. Run it with scripts/test-kubernetes-compatibility."""
+"""Compares swarmr's Kubernetes API with the reference. Run it with scripts/test kubernetes-compatibility."""
 
 import argparse
 import json

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use test_support::golden_file;
 use tree::Tree;
 
 const NEXT: &str = "next";
@@ -96,7 +97,7 @@ impl Group {
     /// Panics with a list of all mismatches.
     pub fn finish(mut self) {
         let next = self.releases.remove(NEXT);
-        if std::env::var_os("SWARMR_BLESS").is_some() {
+        if golden_file::is_blessing() {
             self.problems
                 .retain(|it| !it.contains(&format!(" of {NEXT}: ")));
             let path = formats().join(NEXT).join(self.name);

@@ -1,7 +1,7 @@
 //! Unmodified kubectl, Helm and k9s against one manager and two workers.
 //!
 //! Each file in `cases/` is a shell session of a user on the manager, in a namespace of its own. The
-//! ignored tests are run by `scripts/test-kubernetes-clients`.
+//! ignored tests are run by `scripts/test kubernetes-clients`.
 
 mod failures;
 
@@ -33,19 +33,19 @@ fn extended_cases_of_networking_controllers_and_swarm_services() {
 }
 
 #[test]
-#[ignore = "long: run scripts/test-kubernetes-clients"]
+#[ignore = "long: run scripts/test kubernetes-clients"]
 fn k9s_and_prometheus_work() {
     on_engines(&["k9s", "prometheus"]).unwrap();
 }
 
 #[test]
-#[ignore = "needs charts: run scripts/test-kubernetes-clients"]
+#[ignore = "needs charts: run scripts/test kubernetes-clients"]
 fn published_charts_keep_their_data() {
     on_engines(&["charts-with-data"]).unwrap();
 }
 
 #[test]
-#[ignore = "needs charts: run scripts/test-kubernetes-clients"]
+#[ignore = "needs charts: run scripts/test kubernetes-clients"]
 fn published_charts_install_on_the_fake_engine() {
     let hosts = Hosts::new(&Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
     hosts.each(|host| host.start_daemon_alone(&[])).unwrap();

@@ -1,5 +1,5 @@
 //! Upgrades and downgrades between the previous release and this one while containers serve
-//! requests. `scripts/test-upgrade` runs this.
+//! requests. `scripts/test upgrade` runs this.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::real::{RATE, WAIT_LIMIT, all_answered, form, leader, published, runni
 const REPLICAS: usize = 6;
 
 #[test]
-#[ignore = "needs the previous release: scripts/test-upgrade"]
+#[ignore = "needs the previous release: scripts/test upgrade"]
 fn no_container_and_no_request_is_lost_on_the_way_to_this_release_and_back() {
     let hosts = Hosts::with_engines(&Setup::swarmr(3, former())).unwrap();
     there_and_back(&hosts).unwrap();

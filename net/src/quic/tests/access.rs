@@ -84,7 +84,8 @@ async fn a_worker_cannot_reach_a_manager_route_and_its_handler_never_runs() {
         .connect(address(&server), "m1", CONTROL, WAIT_LIMIT)
         .await
         .unwrap();
-    eventually("the handler runs", || runs.load(Ordering::SeqCst) == 1).await;
+    WAIT.until("the handler runs", || runs.load(Ordering::SeqCst) == 1)
+        .await;
     drop(connection);
 }
 

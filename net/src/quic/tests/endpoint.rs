@@ -64,7 +64,7 @@ async fn absent_peer_is_reported_within_the_deadline() {
     let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
     let target = nobody.local_addr().unwrap();
     let dialling = client.connect(target, "m1", ECHO, Duration::from_millis(50));
-    let error = within("the deadline", dialling).await.unwrap_err();
+    let error = WAIT.within("the deadline", dialling).await.unwrap_err();
     assert!(
         matches!(&error, DialError::Unreachable { reason, .. } if reason.contains(&target.port().to_string())),
         "{error:?}"
@@ -78,8 +78,11 @@ async fn closing_notifies_peers_stops_handlers_and_frees_the_port() {
     let port = address(&server);
     let client = cluster.endpoint("w1", Role::Worker);
     let connection = client.connect(port, "m1", ECHO, WAIT_LIMIT).await.unwrap();
-    within("the close", server.close(Duration::from_secs(5))).await;
-    let lost = within("the event is reported", connection.closed()).await;
+    WAIT.within("the close", server.close(Duration::from_secs(5)))
+        .await;
+    let lost = WAIT
+        .within("the event is reported", connection.closed())
+        .await;
     assert!(
         matches!(&lost, ConnectionLost::ByPeer(refusal) if refusal.code == RefusalCode::ShuttingDown),
         "{lost:?}"
@@ -90,7 +93,7 @@ async fn closing_notifies_peers_stops_handlers_and_frees_the_port() {
         .unwrap_err();
     assert_eq!(error, DialError::Closed);
     drop(server);
-    eventually("the port is free", || {
+    WAIT.until("the port is free", || {
         std::net::UdpSocket::bind(port).is_ok()
     })
     .await;
@@ -115,8 +118,10 @@ async fn stuck_handler_is_dropped_when_the_endpoint_closes() {
         .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
-    eventually("the handler runs", || Arc::strong_count(&alive) == 3).await;
-    within("the close", server.close(Duration::from_millis(50))).await;
+    WAIT.until("the handler runs", || Arc::strong_count(&alive) == 3)
+        .await;
+    WAIT.within("the close", server.close(Duration::from_millis(50)))
+        .await;
     assert_eq!(Arc::strong_count(&alive), 1);
 }
 
@@ -131,9 +136,9 @@ async fn handler_does_not_keep_the_endpoint_alive() {
         async move { drop((inside, connection)) }
     });
     server.serve(router).unwrap();
-    within("the close", server.close(WAIT_LIMIT)).await;
+    WAIT.within("the close", server.close(WAIT_LIMIT)).await;
     drop(server);
-    eventually("the port is free", || {
+    WAIT.until("the port is free", || {
         std::net::UdpSocket::bind(port).is_ok()
     })
     .await;
@@ -147,8 +152,9 @@ async fn dropping_the_last_handle_closes_the_endpoint() {
     let client = cluster.endpoint("w1", Role::Worker);
     let connection = client.connect(port, "m1", ECHO, WAIT_LIMIT).await.unwrap();
     drop(server);
-    within("the event is reported", connection.closed()).await;
-    eventually("the port is free", || {
+    WAIT.within("the event is reported", connection.closed())
+        .await;
+    WAIT.until("the port is free", || {
         std::net::UdpSocket::bind(port).is_ok()
     })
     .await;
@@ -217,6 +223,6 @@ async fn unresponsive_peer_is_lost_after_the_idle_timeout() {
         .await
         .unwrap();
     server.kill();
-    let lost = within("the loss", connection.closed()).await;
+    let lost = WAIT.within("the loss", connection.closed()).await;
     assert_eq!(lost, ConnectionLost::Silent);
 }

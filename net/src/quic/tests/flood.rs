@@ -50,7 +50,7 @@ async fn half_open_handshakes_are_bounded_and_do_not_keep_a_node_out() {
     let mut tasks = JoinSet::new();
     let relay = one_way_relay(address(&server), &mut tasks).await;
     flood(&attacker, relay, cluster.ca.digest(), &mut tasks);
-    eventually("the endpoint requires address validation", || {
+    WAIT.until("the endpoint requires address validation", || {
         server.stats().validated > 50
     })
     .await;
@@ -66,7 +66,8 @@ async fn half_open_handshakes_are_bounded_and_do_not_keep_a_node_out() {
     }
     tasks.shutdown().await;
     drop(attacker);
-    eventually("no handshakes are pending", || server.stats().pending == 0).await;
+    WAIT.until("no handshakes are pending", || server.stats().pending == 0)
+        .await;
 }
 
 #[tokio::test]
@@ -138,7 +139,7 @@ async fn unauthenticated_peer_cannot_exceed_the_stream_limit() {
         .unwrap();
     let mut held = Vec::new();
     for _ in 0..limits::ANONYMOUS_STREAMS {
-        held.push(within("a stream", connection.open_bi()).await.unwrap());
+        held.push(WAIT.within("a stream", connection.open_bi()).await.unwrap());
     }
     // All streams are granted at once, so another one would be available by now.
     assert!(connection.open_bi().now_or_never().is_none());

@@ -41,12 +41,12 @@ async fn frames_of_all_sizes_arrive_whole_and_in_order() {
     for size in [0, 1, 1_000, 65_535, 65_536, MAX] {
         let frame = Bytes::from(vec![size as u8; size]);
         stream.send(frame.clone()).await.unwrap();
-        let echoed = within("the echo", stream.recv()).await.unwrap();
+        let echoed = WAIT.within("the echo", stream.recv()).await.unwrap();
         assert_eq!(echoed, Some(frame));
     }
     let (sender, mut receiver) = stream.split();
     sender.finish().await.unwrap();
-    assert_eq!(within("the end", receiver.recv()).await, Ok(None));
+    assert_eq!(WAIT.within("the end", receiver.recv()).await, Ok(None));
 }
 
 #[tokio::test]
@@ -68,7 +68,7 @@ async fn a_frame_beyond_the_limit_is_refused_by_both_sides() {
     let mut careless = connection.open_framed(1000).await.unwrap();
     careless.send(Bytes::from(vec![0; 101])).await.unwrap();
     // The receiver closes the stream instead of reading the frame.
-    let end = within("the end", careless.recv()).await;
+    let end = WAIT.within("the end", careless.recv()).await;
     assert_eq!(end, Ok(None));
     assert!(connection.lost().is_none());
 }
@@ -78,7 +78,7 @@ async fn an_announced_gigabyte_is_refused_before_it_is_sent() {
     let (_server, _client, connection) = sessions(100).await;
     let (mut send, _receive) = connection.open_bi().await.unwrap();
     send.write_all(&(1_u32 << 30).to_be_bytes()).await.unwrap();
-    let stopped = within("the refusal", send.stopped()).await.unwrap();
+    let stopped = WAIT.within("the refusal", send.stopped()).await.unwrap();
     assert_eq!(stopped.map(quinn::VarInt::into_inner), Some(1));
 }
 
@@ -100,7 +100,7 @@ async fn a_stream_that_ends_within_a_frame_is_torn() {
         .unwrap();
     let mut stream = connection.open_framed(MAX).await.unwrap();
     stream.send(Bytes::from_static(b"go")).await.unwrap();
-    let torn = within("the end", stream.recv()).await;
+    let torn = WAIT.within("the end", stream.recv()).await;
     assert_eq!(torn, Err(FrameError::Torn));
 }
 
@@ -136,7 +136,7 @@ async fn dropping_a_send_or_a_receive_loses_and_tears_nothing() {
         }
     };
     let both = async { tokio::join!(sending, receiving) };
-    let ((), numbers) = within("all frames", both).await;
+    let ((), numbers) = WAIT.within("all frames", both).await;
     let expected: Vec<u8> = (0..200).collect();
     assert_eq!(numbers, expected);
 }

@@ -78,7 +78,7 @@ async fn peers_under_a_retired_root_can_be_disconnected() {
     server.adopt(new.identity("m1", Role::Manager)).unwrap();
     assert_eq!(ask(&gone, "still here").await.unwrap(), "still here");
     assert_eq!(server.end_untrusted(), 1);
-    within("the event is reported", gone.closed()).await;
+    WAIT.within("the event is reported", gone.closed()).await;
     assert_eq!(ask(&kept, "still here").await.unwrap(), "still here");
 }
 
@@ -103,14 +103,17 @@ async fn disconnect_closes_live_connections_of_that_node_only() {
 
     assert_eq!(server.disconnect("w1"), 2);
     for connection in &gone {
-        let lost = within("the event is reported", connection.closed()).await;
+        let lost = WAIT
+            .within("the event is reported", connection.closed())
+            .await;
         assert!(
             matches!(&lost, ConnectionLost::ByPeer(refusal) if refusal.code == RefusalCode::Disconnected),
             "{lost:?}"
         );
     }
     assert_eq!(ask(&kept, "still here").await.unwrap(), "still here");
-    eventually("they are forgotten", || server.stats().connections == 1).await;
+    WAIT.until("they are forgotten", || server.stats().connections == 1)
+        .await;
 }
 
 #[tokio::test]
@@ -169,7 +172,7 @@ async fn a_demoted_manager_loses_manager_connections_and_keeps_the_others() {
         Ok(())
     });
     assert_eq!(server.recheck(), 1);
-    within("the event is reported", control.closed()).await;
+    WAIT.within("the event is reported", control.closed()).await;
     assert_eq!(ask(&plain, "as a worker").await.unwrap(), "as a worker");
     assert!(matches!(
         connect(CONTROL).await.unwrap_err(),
@@ -207,7 +210,8 @@ async fn one_node_cannot_hold_more_connections_than_allowed() {
             .is_ok()
     );
     held.pop();
-    eventually("the slot is free", || server.stats().connections < 2).await;
+    WAIT.until("the slot is free", || server.stats().connections < 2)
+        .await;
     assert!(connect().await.is_ok());
 }
 
@@ -225,12 +229,15 @@ async fn a_connection_without_a_certificate_ends_after_its_lifetime() {
         .connect_pinned(address(&server), cluster.ca.digest(), OPEN, WAIT_LIMIT)
         .await
         .unwrap();
-    let lost = within("its lifetime has expired", connection.closed()).await;
+    let lost = WAIT
+        .within("its lifetime has expired", connection.closed())
+        .await;
     assert!(
         matches!(&lost, ConnectionLost::ByPeer(refusal) if refusal.code == RefusalCode::LifetimeOver),
         "{lost:?}"
     );
-    eventually("its slot is free", || server.stats().anonymous == 0).await;
+    WAIT.until("its slot is free", || server.stats().anonymous == 0)
+        .await;
 }
 
 #[tokio::test]
@@ -252,7 +259,8 @@ async fn datagrams_pass_in_both_directions_and_too_large_ones_are_refused() {
         .unwrap();
     let datagram = Bytes::from(vec![7; 1100]);
     connection.send_datagram(datagram.clone()).unwrap();
-    let echoed = within("the echo", connection.read_datagram())
+    let echoed = WAIT
+        .within("the echo", connection.read_datagram())
         .await
         .unwrap();
     assert_eq!(echoed, datagram);

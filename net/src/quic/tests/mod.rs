@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use test_support::WaitLimit;
 
 use super::*;
 use crate::identity::{Ca, NodeIdentity, NodeKey, Role};
@@ -26,6 +27,7 @@ const OPEN: &str = "test-open/1";
 
 /// A generous timeout for loaded hosts. Passing tests never wait for it.
 const WAIT_LIMIT: Duration = Duration::from_secs(20);
+const WAIT: WaitLimit = WaitLimit(WAIT_LIMIT);
 
 struct Cluster {
     ca: Ca,
@@ -97,22 +99,6 @@ async fn ask(connection: &Connection, request: &'static str) -> Result<Bytes, Ca
         1 << 20,
     )
     .await
-}
-
-async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let waiting = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    within(what, waiting).await;
-}
-
-async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(WAIT_LIMIT, future).await {
-        Ok(value) => value,
-        Err(_) => panic!("not within {WAIT_LIMIT:?}: {what}"),
-    }
 }
 
 /// Adds a route that counts how often its handler runs.

@@ -77,7 +77,7 @@ async fn a_connection_that_was_closed_is_replaced() {
     pool.set_address("m1", address(&server));
     let first = pool.get("m1", ECHO, WAIT_LIMIT).await.unwrap();
     server.disconnect("w1");
-    within("the event is reported", first.closed()).await;
+    WAIT.within("the event is reported", first.closed()).await;
     assert_eq!(request(&pool, "m1").await.unwrap(), "?");
 }
 
@@ -113,7 +113,7 @@ async fn a_dead_node_costs_each_caller_its_own_deadline() {
     pool.set_address("m1", nobody.local_addr().unwrap());
     let deadline = Duration::from_millis(50);
     let asking = pool.call("m1", ECHO, Bytes::new(), deadline, MAX);
-    let error = within("the deadline", asking).await.unwrap_err();
+    let error = WAIT.within("the deadline", asking).await.unwrap_err();
     assert!(
         matches!(
             error,
@@ -163,7 +163,7 @@ async fn comes_back(start: fn(NodeIdentity, Limits) -> Killable) {
             tokio::task::yield_now().await;
         }
     };
-    within("an answer", again).await;
+    WAIT.within("an answer", again).await;
     // The connection ended by a stateless reset, not a timeout, although the killed peer could not
     // close it.
     assert_eq!(old.lost(), Some(ConnectionLost::Reset));
@@ -190,7 +190,7 @@ async fn rebind(identity: NodeIdentity, address: SocketAddr) -> Endpoint {
             }
         }
     };
-    let endpoint = within("the port is free", binding).await;
+    let endpoint = WAIT.within("the port is free", binding).await;
     endpoint.serve(echo_routes()).unwrap();
     endpoint
 }

@@ -50,7 +50,7 @@ async fn call_to_an_unresponsive_peer_ends_at_the_deadline() {
     let (_server, _client, connection) = pair(silent).await;
     let deadline = Duration::from_millis(50);
     let asking = call(&connection, Bytes::from_static(b"?"), deadline, 100);
-    let error = within("the deadline", asking).await.unwrap_err();
+    let error = WAIT.within("the deadline", asking).await.unwrap_err();
     assert_eq!(error, CallError::Timeout { within: deadline });
     assert!(!error.was_not_carried_out());
     assert!(connection.lost().is_none());
@@ -68,7 +68,7 @@ async fn a_peer_that_was_killed_costs_the_caller_its_deadline_and_no_more() {
     server.kill();
     let deadline = Duration::from_millis(50);
     let asking = call(&connection, Bytes::from_static(b"?"), deadline, 100);
-    let error = within("the deadline", asking).await.unwrap_err();
+    let error = WAIT.within("the deadline", asking).await.unwrap_err();
     assert_eq!(error, CallError::Timeout { within: deadline });
 }
 
@@ -110,7 +110,8 @@ async fn a_request_that_breaks_off_is_never_taken_for_a_whole_one() {
         send.write_all(torn).await.unwrap();
         // Dropping finishes the stream as if the message were complete.
         drop(send);
-        let error = within("refused", receive.read_to_end(100))
+        let error = WAIT
+            .within("refused", receive.read_to_end(100))
             .await
             .unwrap_err();
         let unreadable = quinn::ReadError::Reset(quinn::VarInt::from_u32(2));
@@ -188,13 +189,15 @@ async fn handlers_that_never_end_do_not_outlive_their_connection() {
     let calls = (0..4).map(|_| call(&connection, Bytes::new(), deadline, 100));
     let answers = futures::future::join_all(calls).await;
     assert!(answers.iter().all(Result::is_err));
-    eventually("both slots are in use", || {
+    WAIT.until("both slots are in use", || {
         Arc::strong_count(&alive) == before + 2
     })
     .await;
     connection.close("enough");
-    eventually("nothing is left", || server.stats().connections == 0).await;
-    eventually("no handler is left", || Arc::strong_count(&alive) == 2).await;
+    WAIT.until("nothing is left", || server.stats().connections == 0)
+        .await;
+    WAIT.until("no handler is left", || Arc::strong_count(&alive) == 2)
+        .await;
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::containers::{Load, call, hear};
-use crate::lab::eventually;
+use crate::lab::WAIT;
 use crate::reach::{Kind, Probe, check};
 
 fn has_table(space: &str) -> bool {
@@ -52,7 +52,7 @@ fn changes_and_restarts_never_open_or_close_another_path() {
     }
     // The handle in the first line would change if the table had been deleted.
     assert_eq!(rules().lines().next(), before.lines().next());
-    eventually("the client has made requests", || allowed.calls() > 10);
+    WAIT.block_until("the client has made requests", || allowed.calls() > 10);
     assert!(allowed.end().iter().all(Result::is_ok));
     assert_eq!(denied.end(), None);
     assert_eq!(cluster.nodes.lab.hosts[0].compare(), [""; 0]);
@@ -160,7 +160,7 @@ fn a_table_that_cannot_be_written_is_a_problem_until_it_can() {
         .unwrap();
     let command = b"add table inet swarmr { flags owner; }\n";
     owner.stdin.as_mut().unwrap().write_all(command).unwrap();
-    eventually("the table is taken", || has_table(cluster.host(0)));
+    WAIT.block_until("the table is taken", || has_table(cluster.host(0)));
     let policies = [ingress(TARGET, &[tasks(&[FRIEND])])];
     let want = cluster.want(0, &policies);
     let problems = cluster.nodes.lab.hosts[0].try_apply(want);

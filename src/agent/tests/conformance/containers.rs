@@ -8,7 +8,7 @@ use swarmr_spec::ClusterId;
 
 use super::subject::Subject;
 use crate::engine;
-use crate::fixture::eventually;
+use crate::fixture::WAIT;
 
 conformance!(
     an_engine_describes_itself,
@@ -62,7 +62,7 @@ async fn what_is_done_already_is_success(subject: &Subject) {
     subject.runtime.start(&id).await.unwrap();
     subject.remove(&id).await;
     let (_, _, id) = subject.started(subject.broken).await;
-    eventually("it ends", async || {
+    WAIT.eventually("it ends", async || {
         matches!(subject.phase(&id).await, Phase::Exited { .. }).then_some(())
     })
     .await;
@@ -79,11 +79,12 @@ async fn a_name_is_given_once(subject: &Subject) {
 
 async fn an_exit_code_is_seen(subject: &Subject) {
     let (_, _, id) = subject.started(subject.broken).await;
-    let code = eventually("it ends", async || match subject.phase(&id).await {
-        Phase::Exited { code, .. } => Some(code),
-        _ => None,
-    })
-    .await;
+    let code = WAIT
+        .eventually("it ends", async || match subject.phase(&id).await {
+            Phase::Exited { code, .. } => Some(code),
+            _ => None,
+        })
+        .await;
     assert_eq!(code, 1);
     subject.runtime.remove(&id).await.unwrap();
 }
@@ -209,11 +210,12 @@ mod real {
             want.devices = devices;
             let id = subject.runtime.create(&want).await.unwrap();
             subject.runtime.start(&id).await.unwrap();
-            let code = eventually("it ends", async || match subject.phase(&id).await {
-                Phase::Exited { code, .. } => Some(code),
-                _ => None,
-            })
-            .await;
+            let code = WAIT
+                .eventually("it ends", async || match subject.phase(&id).await {
+                    Phase::Exited { code, .. } => Some(code),
+                    _ => None,
+                })
+                .await;
             assert_eq!(code, wanted);
             subject.runtime.remove(&id).await.unwrap();
         }
@@ -238,11 +240,12 @@ mod real {
             want.spec.other.insert("Privileges".to_owned(), privileges);
             let id = subject.runtime.create(&want).await.unwrap();
             subject.runtime.start(&id).await.unwrap();
-            let code = eventually("it ends", async || match subject.phase(&id).await {
-                Phase::Exited { code, .. } => Some(code),
-                _ => None,
-            })
-            .await;
+            let code = WAIT
+                .eventually("it ends", async || match subject.phase(&id).await {
+                    Phase::Exited { code, .. } => Some(code),
+                    _ => None,
+                })
+                .await;
             assert_eq!(code, wanted);
             subject.runtime.remove(&id).await.unwrap();
         }

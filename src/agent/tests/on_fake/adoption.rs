@@ -5,7 +5,7 @@ use swarmr_runtime::fake::FakeRuntime;
 use swarmr_state::objects::task::TaskState;
 
 use super::Node;
-use crate::fixture::{eventually, reaches};
+use crate::fixture::{WAIT, reaches};
 
 #[tokio::test]
 async fn a_new_agent_adopts_what_runs_without_any_manager() {
@@ -73,7 +73,7 @@ async fn containers_of_the_cluster_that_no_task_accounts_for_are_removed() {
     node.fixture.forget(task);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    eventually("the orphan is removed", async || {
+    WAIT.eventually("the orphan is removed", async || {
         node.engine.containers().is_empty().then_some(())
     })
     .await;
@@ -115,7 +115,7 @@ async fn a_container_that_the_assignment_on_disk_does_not_name_is_kept_until_a_m
     // After an assignment from a manager, containers that it does not list are removed.
     node.fixture.forget(second);
     agent.assign(node.fixture.assignment());
-    eventually("the second container is removed", async || {
+    WAIT.eventually("the second container is removed", async || {
         (node.engine.containers().len() == 1).then_some(())
     })
     .await;

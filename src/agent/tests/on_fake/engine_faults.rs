@@ -10,7 +10,7 @@ use swarmr_state::ClusterVersion;
 use swarmr_state::objects::task::TaskState;
 
 use super::Node;
-use crate::fixture::{eventually, reaches, report_of};
+use crate::fixture::{WAIT, reaches, report_of};
 
 #[tokio::test]
 async fn the_format_level_is_reported_before_the_engine_responds() {
@@ -110,10 +110,11 @@ async fn task_reports_an_absent_engine_and_runs_when_it_appears() {
     node.engine.go_down(true);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    let waiting = eventually("the reason is reported", async || {
-        report_of(&agent, task).filter(|report| report.err.contains("is not responding"))
-    })
-    .await;
+    let waiting = WAIT
+        .eventually("the reason is reported", async || {
+            report_of(&agent, task).filter(|report| report.err.contains("is not responding"))
+        })
+        .await;
     assert_eq!(waiting.state, TaskState::Accepted);
     node.engine.come_back();
     reaches(&agent, task, TaskState::Running).await;

@@ -5,7 +5,7 @@ use swarmr_state::assignment::{AssignedNetwork, Assignment};
 use swarmr_state::objects::task::TaskState;
 
 use super::Node;
-use crate::fixture::{eventually, reaches};
+use crate::fixture::{WAIT, reaches};
 
 /// Runs a task, and then takes the task and its network out of the assignment.
 async fn with_idle_network(name: &str) -> (Node, Agent, AssignedNetwork) {
@@ -22,7 +22,7 @@ async fn with_idle_network(name: &str) -> (Node, Agent, AssignedNetwork) {
     };
     let stamp = assignment.stamp;
     agent.assign(assignment);
-    eventually("the container is removed", async || {
+    WAIT.eventually("the container is removed", async || {
         let is_applied = *agent.applied().borrow() >= stamp;
         (is_applied && node.engine.containers().is_empty()).then_some(())
     })
@@ -52,7 +52,7 @@ async fn an_idle_network_stays_installed_for_the_next_task() {
 async fn an_idle_network_goes_when_the_cluster_removes_it() {
     let (mut node, agent, _) = with_idle_network("back").await;
     agent.assign(node.fixture.assignment());
-    eventually("the network is removed", async || {
+    WAIT.eventually("the network is removed", async || {
         let applied = node.driver.applied()?.overlay.networks;
         (applied.is_empty() && node.engine.networks().is_empty()).then_some(())
     })
@@ -66,7 +66,7 @@ async fn a_network_is_no_drift_while_it_is_idle_or_being_removed() {
     assert_eq!(agent.examine(false).await.found, []);
 
     agent.assign(node.fixture.assignment());
-    eventually("the overlay is removed", async || {
+    WAIT.eventually("the overlay is removed", async || {
         let applied = node.driver.applied()?.overlay.networks;
         applied.is_empty().then_some(())
     })
@@ -80,10 +80,11 @@ async fn a_network_is_no_drift_while_it_is_idle_or_being_removed() {
 async fn a_network_that_cannot_be_removed_is_drift() {
     let (mut node, agent, _) = with_idle_network("in-use").await;
     agent.assign(node.fixture.assignment());
-    let found = eventually("the network is reported", async || {
-        agent.examine(false).await.found.pop()
-    })
-    .await;
+    let found = WAIT
+        .eventually("the network is reported", async || {
+            agent.examine(false).await.found.pop()
+        })
+        .await;
     let name = &node.engine.networks()[0];
     assert_eq!(found.what, format!("remove the engine's network {name}"));
     agent.close().await;

@@ -8,7 +8,7 @@ use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::TaskState;
 
 use super::Node;
-use crate::fixture::{eventually, reaches, report_of};
+use crate::fixture::{WAIT, reaches, report_of};
 
 /// Creates a node with one task that has init containers.
 fn with_inits(inits: &[(&str, &str, &[&str])]) -> (Node, TaskId) {
@@ -25,12 +25,13 @@ async fn init_containers_run_one_after_the_other_and_leave_nothing() {
     let (mut node, task) = with_inits(&[("one", "once:1", &[]), ("two", "slow:1", &[])]);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    let second = eventually("the second runs", async || {
-        report_of(&agent, task).filter(|it| it.message == "preparing: init 2 of 2 two")
-    })
-    .await;
+    let second = WAIT
+        .eventually("the second runs", async || {
+            report_of(&agent, task).filter(|it| it.message == "preparing: init 2 of 2 two")
+        })
+        .await;
     assert_eq!(second.state, TaskState::Preparing);
-    eventually("it alone runs", async || {
+    WAIT.eventually("it alone runs", async || {
         (node.engine.running() == 1 && node.engine.containers().len() == 1).then_some(())
     })
     .await;
@@ -42,7 +43,7 @@ async fn init_containers_run_one_after_the_other_and_leave_nothing() {
     assert_eq!(node.engine.created(), 3);
     node.fixture.forget(task);
     agent.assign(node.fixture.assignment());
-    eventually("nothing is left", async || {
+    WAIT.eventually("nothing is left", async || {
         node.engine.containers().is_empty().then_some(())
     })
     .await;
@@ -59,7 +60,7 @@ async fn an_init_container_that_fails_fails_its_task() {
     assert_eq!(node.engine.created(), 1);
     node.fixture.forget(task);
     agent.assign(node.fixture.assignment());
-    eventually("nothing is left", async || {
+    WAIT.eventually("nothing is left", async || {
         node.engine.containers().is_empty().then_some(())
     })
     .await;
@@ -71,7 +72,7 @@ async fn restarted_agent_resumes_after_completed_init_containers() {
     let (mut node, task) = with_inits(&[("one", "slow:1", &[]), ("two", "slow:1", &[])]);
     let assignment = node.fixture.assignment();
     let runs = async |engine: &FakeRuntime, suffix: &str| {
-        eventually("it runs", async || {
+        WAIT.eventually("it runs", async || {
             let containers = engine.containers();
             let named = |name: &str| name.ends_with(suffix);
             (engine.running() == 1 && containers.iter().any(|it| named(&it.name))).then_some(())
@@ -107,7 +108,7 @@ async fn a_held_task_starts_no_init_container() {
     node.fixture.want(task, DesiredPhase::Ready);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    eventually("it is created", async || {
+    WAIT.eventually("it is created", async || {
         (node.engine.created() == 1).then_some(())
     })
     .await;

@@ -21,7 +21,7 @@ use swarmr_spec::TaskId;
 use swarmr_state::assignment::{DesiredPhase, Stamp};
 use swarmr_state::objects::task::TaskState;
 
-use crate::fixture::{Fixture, eventually, reaches, report_of};
+use crate::fixture::{Fixture, WAIT, reaches, report_of};
 
 struct Node {
     fixture: Fixture,
@@ -124,10 +124,11 @@ async fn tables_are_applied_before_a_task_is_reported_running() {
     let agent = node.start();
     let assignment = node.fixture.assignment();
     agent.assign(assignment.clone());
-    let waiting = eventually("the reason is reported", async || {
-        report_of(&agent, task).filter(|report| report.err.contains("simulated failure"))
-    })
-    .await;
+    let waiting = WAIT
+        .eventually("the reason is reported", async || {
+            report_of(&agent, task).filter(|report| report.err.contains("simulated failure"))
+        })
+        .await;
     assert_eq!(waiting.state, TaskState::Ready);
     assert_eq!(node.engine.running(), 0);
     assert_eq!(*agent.applied().borrow(), Stamp::default());
@@ -211,11 +212,11 @@ async fn a_stopped_task_is_shut_down_and_its_container_kept_until_it_is_forgotte
     assert_eq!(node.engine.containers().len(), 1);
     node.fixture.forget(task);
     agent.assign(node.fixture.assignment());
-    eventually("the container is removed", async || {
+    WAIT.eventually("the container is removed", async || {
         node.engine.containers().is_empty().then_some(())
     })
     .await;
-    eventually("the task is no longer reported", async || {
+    WAIT.eventually("the task is no longer reported", async || {
         agent.full_report().is_empty().then_some(())
     })
     .await;
@@ -231,7 +232,7 @@ async fn removed_task_reports_shutdown_and_loses_its_container() {
     node.fixture.want(task, DesiredPhase::Removed);
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Shutdown).await;
-    eventually("the container is removed", async || {
+    WAIT.eventually("the container is removed", async || {
         node.engine.containers().is_empty().then_some(())
     })
     .await;
@@ -248,7 +249,7 @@ async fn a_network_that_leaves_the_assignment_is_removed_after_its_last_containe
     node.fixture.forget(task);
     node.fixture.networks.clear();
     agent.assign(node.fixture.assignment());
-    eventually("the network is removed", async || {
+    WAIT.eventually("the network is removed", async || {
         node.engine.networks().is_empty().then_some(())
     })
     .await;
@@ -319,12 +320,12 @@ async fn a_dead_container_is_out_of_this_nodes_tables_before_any_manager_knows()
             .clone()
     };
     let address: Ipv4Addr = "10.91.1.10".parse().unwrap();
-    eventually("it is a load balancer backend", async || {
+    WAIT.eventually("it is a load balancer backend", async || {
         (backends() == [address]).then_some(())
     })
     .await;
     node.engine.exit(task, 1);
-    eventually("it is not a load balancer backend", async || {
+    WAIT.eventually("it is not a load balancer backend", async || {
         backends().is_empty().then_some(())
     })
     .await;
@@ -340,10 +341,11 @@ async fn a_subnet_that_is_taken_here_holds_up_the_task_with_the_reason() {
     node.engine.occupy("10.91.0.0/16".parse().unwrap());
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    let waiting = eventually("the reason is reported", async || {
-        report_of(&agent, task).filter(|report| report.err.contains("overlaps 10.91.0.0/16"))
-    })
-    .await;
+    let waiting = WAIT
+        .eventually("the reason is reported", async || {
+            report_of(&agent, task).filter(|report| report.err.contains("overlaps 10.91.0.0/16"))
+        })
+        .await;
     assert_eq!(waiting.state, TaskState::Preparing);
     // No container is created while its network is missing.
     assert_eq!(node.engine.created(), 0);
@@ -379,7 +381,7 @@ async fn hundreds_of_tasks_come_and_go() {
     let tasks: Vec<TaskId> = (0..200).map(|_| node.fixture.task(service, &[])).collect();
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    eventually("all run", async || {
+    WAIT.eventually("all run", async || {
         let reports = agent.full_report();
         let running = reports
             .iter()
@@ -393,7 +395,7 @@ async fn hundreds_of_tasks_come_and_go() {
         node.fixture.forget(task);
     }
     agent.assign(node.fixture.assignment());
-    eventually("all are gone", async || {
+    WAIT.eventually("all are gone", async || {
         (node.engine.containers().is_empty() && agent.full_report().is_empty()).then_some(())
     })
     .await;

@@ -9,7 +9,7 @@ use swarmr_spec::TaskId;
 use swarmr_state::objects::task::TaskState;
 
 use super::Node;
-use crate::fixture::{eventually, reaches, report_of};
+use crate::fixture::{WAIT, reaches, report_of};
 
 #[tokio::test]
 async fn a_task_with_a_health_check_runs_once_it_is_healthy_and_is_stopped_when_it_is_not() {
@@ -20,7 +20,7 @@ async fn a_task_with_a_health_check_runs_once_it_is_healthy_and_is_stopped_when_
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Starting).await;
-    eventually("it is started", async || {
+    WAIT.eventually("it is started", async || {
         (node.engine.running() == 1).then_some(())
     })
     .await;
@@ -50,7 +50,7 @@ async fn task_reports_what_it_waits_for_and_runs_once_listening() {
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     let waits = "waiting for the application to listen on its published port 80";
-    eventually("the task reports what it is waiting for", async || {
+    WAIT.eventually("the task reports what it is waiting for", async || {
         let report = report_of(&agent, task)?;
         (report.state == TaskState::Starting && report.err == waits).then_some(())
     })

@@ -18,7 +18,7 @@ use swarmr_state::objects::task::TaskState;
 use tokio::sync::watch;
 
 use super::Node;
-use crate::fixture::{eventually, reaches, report_of};
+use crate::fixture::{WAIT, reaches, report_of};
 
 const KEY: &str = "the route's private key";
 
@@ -51,7 +51,7 @@ impl ProxyDriver for FakeProxy {
 impl FakeProxy {
     /// Waits for a configuration with this many backends, and returns it with its version.
     async fn with_backends(&self, count: usize) -> (u64, Arc<Config>) {
-        eventually("the proxy is configured", async || {
+        WAIT.eventually("the proxy is configured", async || {
             let (version, config) = self.config.lock().unwrap().clone();
             let config = config.filter(|it| it.routes[0].targets[0].backends.len() == count);
             Some((version, config?))
@@ -161,7 +161,7 @@ async fn a_failing_proxy_is_reported_and_does_not_block_the_confirmation() {
     let status = agent.load().proxy.unwrap();
     assert_eq!((status.index, &status.problems), (0, &problems));
     let faults = || agent.describe().condition.proxy_faults;
-    eventually("it is a fault", async || {
+    WAIT.eventually("it is a fault", async || {
         (faults() == problems).then_some(())
     })
     .await;
@@ -169,11 +169,13 @@ async fn a_failing_proxy_is_reported_and_does_not_block_the_confirmation() {
     proxy
         .status
         .send_modify(|it| (it.configured, it.problems) = (version, Vec::new()));
-    eventually("it is cleared", async || faults().is_empty().then_some(())).await;
+    WAIT.eventually("it is cleared", async || faults().is_empty().then_some(()))
+        .await;
     assert_eq!(agent.load().proxy.unwrap().index, assignment.trust.as_of);
     agent.assign(node.fixture.assignment());
     let is_gone = || agent.load().proxy.is_none() && proxy.config.lock().unwrap().1.is_none();
-    eventually("the proxy is stopped", async || is_gone().then_some(())).await;
+    WAIT.eventually("the proxy is stopped", async || is_gone().then_some(()))
+        .await;
     agent.close().await;
 }
 
@@ -204,7 +206,7 @@ async fn a_task_runs_once_it_listens_on_the_port_of_its_route() {
     let agent = node.start();
     agent.assign(assignment);
     let waits = "waiting for the application to listen on its route's port 3000";
-    eventually("the task reports what it is waiting for", async || {
+    WAIT.eventually("the task reports what it is waiting for", async || {
         let report = report_of(&agent, task)?;
         (report.state == TaskState::Starting && report.err == waits).then_some(())
     })

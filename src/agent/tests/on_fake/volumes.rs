@@ -11,10 +11,10 @@ use swarmr_state::objects::task::TaskState;
 use swarmr_state::objects::volume::AssignedTransfer;
 
 use super::Node;
-use crate::fixture::{eventually, reaches};
+use crate::fixture::{WAIT, reaches};
 
 async fn lists(agent: &Agent, expected: &[(&str, bool)]) {
-    eventually("the volumes are listed", async || {
+    WAIT.eventually("the volumes are listed", async || {
         let volumes = agent.describe().volumes?;
         let listed = volumes.iter().map(|it| (it.name.as_str(), it.shared));
         listed.eq(expected.iter().copied()).then_some(())

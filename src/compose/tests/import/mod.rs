@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use swarmr_compose::import::{
     ImportAction, ImportOptions, Kind, Plan, Swarm, chosen, moves, parked, plan, unparked,
 };
+use test_support::golden_file;
 
 fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/import")
@@ -97,24 +98,8 @@ fn carried_out(plan: &Plan, here: Swarm) -> Swarm {
     serde_json::from_value(value).unwrap()
 }
 
-fn compare(golden: &str, now: &str) {
-    let path = folder().join(format!("{golden}.golden"));
-    if std::env::var_os("SWARMR_BLESS").is_some() {
-        return std::fs::write(&path, now).unwrap();
-    }
-    let before = std::fs::read_to_string(&path).unwrap();
-    for (number, (before, now)) in before.lines().zip(now.lines()).enumerate() {
-        let line = number + 1;
-        assert_eq!(
-            before, now,
-            "{golden}.golden, line {line}: if that is intended, regenerate it with SWARMR_BLESS=1"
-        );
-    }
-    assert_eq!(
-        before.len(),
-        now.len(),
-        "{golden}.golden has another length"
-    );
+fn compare(golden: &str, actual: &str) {
+    golden_file::assert_matches(folder().join(format!("{golden}.golden")), actual);
 }
 
 /// Formats the plan and the requests that it results in.

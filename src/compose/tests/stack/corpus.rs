@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use swarmr_compose as stack;
 use swarmr_compose::{Request, Stack, StackFile, StackNetwork};
 use swarmr_spec::{NetworkSpec, ServiceSpec};
+use test_support::golden_file;
 
 use super::{folder, read, render_findings, request, settle};
 
@@ -37,25 +38,7 @@ fn json_of(stack: &Stack) -> Value {
 }
 
 fn compare(golden: &str, request: &Request) {
-    let path = folder().join(format!("{golden}.golden"));
-    let now = shown(request);
-    if std::env::var_os("SWARMR_BLESS").is_some() {
-        return std::fs::write(&path, now).unwrap();
-    }
-    let before = std::fs::read_to_string(&path).unwrap();
-    for (number, (before, now)) in before.lines().zip(now.lines()).enumerate() {
-        assert_eq!(
-            before,
-            now,
-            "{golden}.golden, line {}: if that is intended, regenerate it with SWARMR_BLESS=1",
-            number + 1
-        );
-    }
-    assert_eq!(
-        before.len(),
-        now.len(),
-        "{golden}.golden has another length now"
-    );
+    golden_file::assert_matches(folder().join(format!("{golden}.golden")), &shown(request));
 }
 
 #[test]

@@ -3,43 +3,18 @@
 //! `SWARMR_BLESS=1 cargo test --test it goldens` records the current output.
 
 use std::path::PathBuf;
+use test_support::golden_file;
 
 use crate::script;
 
 fn compare(name: &str) {
     let path = folder().join(format!("{name}.txt"));
     let script = std::fs::read_to_string(&path).expect("the script");
-    let shown = script::run(&script);
-    if std::env::var_os("SWARMR_BLESS").is_some() {
-        std::fs::write(&path, &shown).expect("the script is writable");
-    } else {
-        assert!(
-            shown == script,
-            "{name}.txt prints something else now (if that is intended, regenerate it with SWARMR_BLESS=1):\n{}",
-            difference(&script, &shown)
-        );
-    }
+    golden_file::assert_matches(path, &script::run(&script));
 }
 
 fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/sim/scripts")
-}
-
-/// Shows both texts from the first line that differs.
-fn difference(old: &str, new: &str) -> String {
-    let same = old
-        .lines()
-        .zip(new.lines())
-        .take_while(|(old, new)| old == new)
-        .count();
-    let rest = |text: &str, sign: char| -> String {
-        text.lines()
-            .skip(same)
-            .take(12)
-            .map(|line| format!("{sign} {line}\n"))
-            .collect()
-    };
-    format!("{}{}", rest(old, '-'), rest(new, '+'))
 }
 
 macro_rules! goldens {

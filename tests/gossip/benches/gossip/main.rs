@@ -1,6 +1,6 @@
 //! Benchmarks failure detection time, dissemination time and bandwidth. It compares swarmr with
 //! memberlist's formulas in one simulation, or real daemons with the simulation. Run it with
-//! `scripts/bench-gossip`.
+//! `scripts/bench gossip`.
 
 mod compare;
 mod daemons;

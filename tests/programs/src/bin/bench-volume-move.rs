@@ -1,4 +1,4 @@
-//! The rate of a volume move beside `tar | nc`, and its downtime. `scripts/bench-volume-move` explains the rows.
+//! The rate of a volume move beside `tar | nc`, and its downtime. `scripts/bench volume-move` explains the rows.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};

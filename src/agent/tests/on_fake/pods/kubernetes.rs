@@ -179,7 +179,7 @@ async fn directories_follow_their_sources_and_keep_nested_mount_points() {
     let identity = Arc::make_mut(node.fixture.tasks[0].pod.as_mut().unwrap());
     identity.labels.insert("tier".to_owned(), "a\"b".to_owned());
     agent.assign(node.fixture.assignment());
-    eventually("the labels change", async || {
+    WAIT.eventually("the labels change", async || {
         let labels = fs::read_to_string(pod.join("labels")).ok()?;
         (labels == "app=\"web\"\ntier=\"a\\\"b\"").then_some(())
     })

@@ -13,7 +13,7 @@ use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::{ContainerReport, TaskDetail, TaskState};
 
 use super::Node;
-use crate::fixture::{eventually, reaches, report_of};
+use crate::fixture::{WAIT, reaches, report_of};
 
 fn container(name: &str, role: &str, image: &str, options: Value) -> Value {
     json!({"Name": name, "Role": role, "ContainerSpec": {"Image": image}, "Options": options})
@@ -44,7 +44,8 @@ fn detail_of(agent: &Agent, task: TaskId) -> Option<TaskDetail> {
 
 async fn detail(agent: &Agent, task: TaskId, is_it: impl Fn(&TaskDetail) -> bool) -> TaskDetail {
     let look = async || detail_of(agent, task).filter(&is_it);
-    eventually("the task has the expected detail", look).await
+    WAIT.eventually("the task has the expected detail", look)
+        .await
 }
 
 fn member<'a>(detail: &'a TaskDetail, name: &str) -> &'a ContainerReport {
@@ -60,7 +61,7 @@ fn sandbox(node: &Node) -> ContainerView {
 async fn remove(node: &mut Node, agent: Agent, task: TaskId) {
     node.fixture.forget(task);
     agent.assign(node.fixture.assignment());
-    eventually("nothing is left", async || {
+    WAIT.eventually("nothing is left", async || {
         (node.engine.containers().is_empty() && agent.full_report().is_empty()).then_some(())
     })
     .await;
@@ -276,12 +277,12 @@ async fn a_held_task_starts_nothing_and_pruned_containers_are_not_run_again() {
     let (mut node, task) = ordered();
     node.fixture.want(task, DesiredPhase::Ready);
     let agent = started(&mut node);
-    eventually("the sandbox is created", async || {
+    WAIT.eventually("the sandbox is created", async || {
         (node.engine.created() == 1).then_some(())
     })
     .await;
     node.engine.remove(&sandbox(&node).id).await.unwrap();
-    eventually("it is created again", async || {
+    WAIT.eventually("it is created again", async || {
         (node.engine.created() == 2).then_some(())
     })
     .await;

@@ -70,7 +70,7 @@ async fn liveness_waits_for_startup_and_then_restarts_in_place() {
     let extension = json!({"Restart": {"InPlace": true}, "Container": options});
     let (mut node, task) = with_pod(json!({"Image": "unready:1"}), extension);
     let agent = started(&mut node);
-    eventually("startup is probed", async || {
+    WAIT.eventually("startup is probed", async || {
         (probes_run(&node, "startup") > 3).then_some(())
     })
     .await;

@@ -104,7 +104,7 @@ async fn task_volumes_follow_their_configs_and_go_with_their_task() {
     assert_eq!(fs::read(&site).unwrap(), b"one");
     node.fixture.set_named(FileKind::Config, "site", "two");
     agent.assign(node.fixture.assignment());
-    eventually("the file changes", async || {
+    WAIT.eventually("the file changes", async || {
         (fs::read(&site).unwrap() == b"two").then_some(())
     })
     .await;
@@ -115,7 +115,7 @@ async fn task_volumes_follow_their_configs_and_go_with_their_task() {
     node.fixture.forget(task);
     let agent = start(&node, folder.path());
     agent.assign(node.fixture.assignment());
-    eventually("its storage is removed", async || {
+    WAIT.eventually("its storage is removed", async || {
         let mut sources = spec.mounts.iter().map(|it| Path::new(&it.source));
         sources.all(|it| !it.exists()).then_some(())
     })

@@ -1,0 +1,6 @@
+//! Helpers for the tests of every crate. Those that need hosts or engines are in `testhosts`.
+
+pub mod golden_file;
+mod wait;
+
+pub use wait::WaitLimit;
