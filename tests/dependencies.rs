@@ -63,7 +63,7 @@ fn ring_is_wrapped_and_others_are_not() {
 }
 
 #[test]
-fn a_choice_of_licences_needs_one_and_a_sum_needs_all() {
+fn licence_or_needs_one_and_licence_and_needs_all() {
     let allowed = |one: &str| one == "MIT" || one == "ISC" || one == "A WITH B";
     let holds = |text| Expression::new(text).holds(&allowed);
     assert!(holds("MIT") && holds("GPL-3.0 OR MIT") && holds("GPL-3.0/MIT"));

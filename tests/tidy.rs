@@ -204,7 +204,7 @@ fn front_ends_write_only_through_the_request_context() {
 }
 
 #[test]
-fn subjects_use_only_those_below_them() {
+fn modules_depend_only_on_lower_layers() {
     let mut found = Vec::new();
     for (name, order) in SUBJECTS {
         let directory = root().join("src").join(name);

@@ -83,11 +83,11 @@ async fn communicate(
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    let complaint = complaint.trim();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let stderr = stderr.trim();
     Err(CommandError::Failed {
         program: program.to_owned(),
-        complaint: match complaint {
+        complaint: match stderr {
             "" => output.status.to_string(),
             text => text.chars().take(MAX_STDERR_BYTES).collect(),
         },
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failing_tool_is_quoted() {
+    async fn failure_includes_stderr() {
         let error = run("sh", &["-c", "echo no >&2; exit 3"], "", DEADLINE)
             .await
             .unwrap_err();
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hung_tool_is_given_up() {
+    async fn hung_tool_times_out() {
         let error = run("sleep", &["60"], "", Duration::from_millis(20))
             .await
             .unwrap_err();

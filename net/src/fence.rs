@@ -103,7 +103,7 @@ async fn guard(mut wants: watch::Receiver<DesiredFence>) {
 fn kill(containers: &BTreeSet<String>) -> usize {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let numbers = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-    let theirs = numbers.filter(|number| is_in(*number, containers));
+    let theirs = numbers.filter(|number| is_in_containers(*number, containers));
     let killed = theirs.filter(|number| {
         let process = Pid::from_raw(*number).and_then(|pid| {
             // It may be gone by now.
@@ -111,20 +111,21 @@ fn kill(containers: &BTreeSet<String>) -> usize {
         });
         // Check again, because the PID may have been reused before the pidfd was opened.
         process.is_some_and(|process| {
-            is_in(*number, containers) && pidfd_send_signal(process, Signal::KILL).is_ok()
+            is_in_containers(*number, containers)
+                && pidfd_send_signal(process, Signal::KILL).is_ok()
         })
     });
     killed.count()
 }
 
-fn is_in(process: i32, containers: &BTreeSet<String>) -> bool {
+fn is_in_containers(process: i32, containers: &BTreeSet<String>) -> bool {
     let groups = fs::read_to_string(format!("/proc/{process}/cgroup"));
-    groups.is_ok_and(|groups| names_one_of(&groups, containers))
+    groups.is_ok_and(|groups| cgroup_matches_container(&groups, containers))
 }
 
 /// Returns whether a cgroup belongs to one of these containers or is nested in one. Engines put the
 /// ID into its name: `/docker/ID`, `/system.slice/docker-ID.scope`.
-fn names_one_of(groups: &str, containers: &BTreeSet<String>) -> bool {
+fn cgroup_matches_container(groups: &str, containers: &BTreeSet<String>) -> bool {
     let mut whole = containers.iter().filter(|id| id.len() == ID_DIGITS);
     whole.any(|id| groups.contains(id.as_str()))
 }
@@ -137,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn containers_are_known_by_their_control_groups() {
+    fn containers_are_identified_by_cgroup() {
         let one = "a1".repeat(32);
         let other = "b2".repeat(32);
         let guarded = BTreeSet::from([one.clone(), String::new(), "a1".to_owned()]);
@@ -146,15 +147,15 @@ mod tests {
             format!("0::/system.slice/docker-{one}.scope/init\n"),
             format!("12:pids:/h1/{one}\n1:name=systemd:/h1/{one}\n"),
         ] {
-            assert!(names_one_of(&groups, &guarded), "{groups}");
+            assert!(cgroup_matches_container(&groups, &guarded), "{groups}");
         }
         for groups in [format!("0::/docker/{other}\n"), "0::/a1\n".to_owned()] {
-            assert!(!names_one_of(&groups, &guarded), "{groups}");
+            assert!(!cgroup_matches_container(&groups, &guarded), "{groups}");
         }
     }
 
     #[test]
-    fn a_permission_ends_when_its_moment_has_come() {
+    fn permission_expires_at_its_deadline() {
         let now = Moment::now();
         let until = now.after(Duration::from_secs(3));
         assert_eq!(until.left(now), Duration::from_secs(3));

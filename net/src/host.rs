@@ -104,10 +104,10 @@ async fn read_tables(handle: &Handle) -> Result<HostTables, NetlinkError> {
         RouteMessageBuilder::<Ipv6Addr>::new().build(),
     ] {
         let mut messages = handle.route().get(family).execute();
-        let most = routes.len() + ROUTES_MAX;
+        let max_routes = routes.len() + ROUTES_MAX;
         // The dump is read to its end, so that the socket is free for the next request.
         while let Some(message) = messages.try_next().await? {
-            if routes.len() < most {
+            if routes.len() < max_routes {
                 routes.extend(route(&message, &names));
             }
         }

@@ -152,7 +152,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(5);
 
     #[tokio::test]
-    async fn only_what_listens_in_that_network_is_reached() {
+    async fn connects_only_inside_the_target_namespace() {
         let here = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = here.local_addr().unwrap().port();
         let own = i64::from(std::process::id());

@@ -155,7 +155,7 @@ async fn throughput(raft: &Raft, proposers: usize, time: Duration) -> u64 {
 }
 
 /// Returns the CPU time that this process has used, in hundredths of a second.
-fn processor_time() -> Result<u64, Failure> {
+fn cpu_time() -> Result<u64, Failure> {
     let text = std::fs::read_to_string("/proc/self/stat")?;
     let fields: Vec<&str> = text.rsplit(')').next().unwrap_or("").split(' ').collect();
     Ok(fields[12].parse::<u64>()? + fields[13].parse::<u64>()?)
@@ -216,9 +216,9 @@ async fn main() -> Result<(), Failure> {
         throughput(&first, proposers, Duration::from_secs(3)).await;
     }
     let begin = Instant::now();
-    let busy = processor_time()?;
+    let busy = cpu_time()?;
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let share = (processor_time()? - busy) as f64 / begin.elapsed().as_secs_f64() / 3.0;
+    let share = (cpu_time()? - busy) as f64 / begin.elapsed().as_secs_f64() / 3.0;
     println!("idle: {share:.2} % of a CPU per member");
     println!(
         "unnecessary elections: {}",

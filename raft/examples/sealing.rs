@@ -20,7 +20,7 @@ use raft::{
 
 const ROUNDS: usize = 5;
 const PROPOSALS: usize = 20_000;
-const AT_ONCE: usize = 500;
+const CONCURRENCY: usize = 500;
 
 struct Nothing;
 
@@ -40,9 +40,9 @@ impl Machine for Nothing {
     }
 }
 
-struct Nobody;
+struct NoopTransport;
 
-impl Transport for Nobody {
+impl Transport for NoopTransport {
     fn call(
         &self,
         _: &Member,
@@ -64,7 +64,7 @@ async fn proposals(dir: &Path, sealing: Option<Sealing>) -> Result<Duration, Box
         segment_bytes: 16 << 20,
         sealing,
     };
-    let raft = Raft::start(config, Nothing, Arc::new(Nobody)).await?;
+    let raft = Raft::start(config, Nothing, Arc::new(NoopTransport)).await?;
     let first = Member {
         id: 1,
         label: String::new(),
@@ -73,8 +73,8 @@ async fn proposals(dir: &Path, sealing: Option<Sealing>) -> Result<Duration, Box
     raft.initialize(first).await?;
     let data = Bytes::from(vec![7; 1024]);
     let begin = Instant::now();
-    for _ in 0..PROPOSALS / AT_ONCE {
-        let proposed = join_all((0..AT_ONCE).map(|_| raft.propose(data.clone()))).await;
+    for _ in 0..PROPOSALS / CONCURRENCY {
+        let proposed = join_all((0..CONCURRENCY).map(|_| raft.propose(data.clone()))).await;
         proposed.into_iter().collect::<Result<Vec<_>, _>>()?;
     }
     let took = begin.elapsed();

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_receiver_gets_a_burst_whole_when_it_ends() {
+    async fn burst_is_delivered_at_once_when_it_ends() {
         let (sender, mut receiver) = channel(8);
         let mut received = pin!(receiver.receive(8));
         let mut sends = [1, 2, 3].map(|item| Box::pin(sender.send(item, no_wait)));

@@ -168,9 +168,9 @@ mod tests {
     }
 
     #[test]
-    fn an_append_has_these_bytes_on_the_wire() {
+    fn append_wire_format_is_stable() {
         let bytes = encode(&append()).unwrap();
-        let want = [
+        let expected = [
             1, // version
             2, 1, // to, from
             0, // append
@@ -181,18 +181,18 @@ mod tests {
             1, 2, b'h', b'i', // data
             0,    // no commit position
         ];
-        assert_eq!(&bytes[..], &want[..]);
+        assert_eq!(&bytes[..], &expected[..]);
     }
 
     #[test]
-    fn a_frame_is_read_back() {
+    fn frame_round_trips() {
         let bytes = encode(&append()).unwrap();
         let back: Request = decode(&bytes).unwrap();
         assert_eq!(format!("{back:?}"), format!("{:?}", append()));
     }
 
     #[test]
-    fn another_version_is_named() {
+    fn version_mismatch_is_reported() {
         let mut bytes = encode(&append()).unwrap().to_vec();
         bytes[0] = 9;
         assert_eq!(
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_beyond_the_limit_is_refused_before_memory_is_taken() {
+    fn oversized_length_is_rejected_before_allocation() {
         // A refusal whose message claims to be 2^40 bytes long.
         let mut bytes = vec![VERSION, 6, 7, 253];
         bytes.extend_from_slice(&(1u64 << 40).to_le_bytes());
@@ -212,7 +212,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_decoding_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn decoding_arbitrary_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let mut framed = vec![VERSION];
             framed.extend(bytes);
             let _ = decode::<Request>(&framed);

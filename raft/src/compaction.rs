@@ -134,7 +134,7 @@ impl Compactor {
         self.progress.is_snapshot_requested |= self.requests.snapshot.swap(false, Relaxed);
         // Deleting comes first, because it may make the room for a snapshot.
         self.trim(is_space_low).await?;
-        if is_space_low && self.has_room(0).await? {
+        if is_space_low && self.has_free_space(0).await? {
             self.log.close_segment();
         }
         let growth = *self.growth.lock().expect("lock poisoned");
@@ -143,7 +143,7 @@ impl Compactor {
             || is_due(&self.config, growth, snapshot_bytes)
             || self.would_free_space(growth, is_space_low).await?
         {
-            self.check_room(snapshot_bytes + growth.bytes).await?;
+            self.check_free_space(snapshot_bytes + growth.bytes).await?;
             self.take_snapshot().await?;
             self.progress.is_snapshot_requested = false;
             self.trim(is_space_low).await?;
@@ -258,12 +258,12 @@ impl Compactor {
     /// Fails if a snapshot would fill the disk, because a failed write to the log stops the member.
     /// `estimate` is the snapshot's expected size in bytes. Finding the exact size means encoding
     /// the whole state, so that is done only if four times `estimate` would not fit.
-    async fn check_room(&mut self, estimate: u64) -> io::Result<()> {
-        if self.has_room(estimate.saturating_mul(4)).await? {
+    async fn check_free_space(&mut self, estimate: u64) -> io::Result<()> {
+        if self.has_free_space(estimate.saturating_mul(4)).await? {
             return Ok(());
         }
         let size = self.size().await?;
-        if self.has_room(size + size / 8).await? {
+        if self.has_free_space(size + size / 8).await? {
             return Ok(());
         }
         Err(io::Error::new(
@@ -276,7 +276,7 @@ impl Compactor {
     }
 
     /// Returns whether `bytes` fit on the disk, with a margin for the log's own writes.
-    async fn has_room(&self, bytes: u64) -> io::Result<bool> {
+    async fn has_free_space(&self, bytes: u64) -> io::Result<bool> {
         let dir = self.config.dir.clone();
         let free = blocking(move || dir.free_bytes()).await?;
         let needed = bytes.saturating_add(self.config.segment_bytes / 64);

@@ -81,7 +81,7 @@ impl Timing {
     }
 
     /// Returns the timeout for an operation that needs a quorum.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn quorum_timeout(&self) -> Duration {
         (self.election_max * 10).clamp(Duration::from_secs(5), Duration::from_secs(60))
     }
 

@@ -19,9 +19,9 @@ use crate::threads::Worker;
 use crate::types::TypeConfig;
 
 /// A state machine that counts applied entries.
-struct Count(u64);
+struct CountingMachine(u64);
 
-impl Machine for Count {
+impl Machine for CountingMachine {
     fn apply(&mut self, _: u64, _: u64, _: &[u8]) -> io::Result<Bytes> {
         self.0 += 1;
         Ok(Bytes::new())
@@ -41,9 +41,9 @@ impl Machine for Count {
     }
 }
 
-struct Fresh;
+struct FreshStoreBuilder;
 
-impl StoreBuilder<TypeConfig, Log, Driver, TempDir> for Fresh {
+impl StoreBuilder<TypeConfig, Log, Driver, TempDir> for FreshStoreBuilder {
     async fn build(&self) -> Result<(TempDir, Log, Driver), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
         let root = DiskPath::from(dir.path());
@@ -59,7 +59,7 @@ impl StoreBuilder<TypeConfig, Log, Driver, TempDir> for Fresh {
         let (log, _) = Log::open(&log_dir, 1, Some(&sealing)).unwrap();
         let snapshots = Arc::new(SnapshotStore::open(&snapshot_dir, 0, Some(&sealing)).unwrap());
         let (applied, _) = watch::channel(0);
-        let (engine, driver) = driver::connect(Box::new(Count(0)), snapshots, applied);
+        let (engine, driver) = driver::connect(Box::new(CountingMachine(0)), snapshots, applied);
         Worker::start("machine", move || engine.run()).unwrap();
         Ok((dir, log, driver))
     }
@@ -72,5 +72,7 @@ fn the_log_and_the_driver_pass_the_conformance_suite() {
         .enable_all()
         .build()
         .unwrap();
-    runtime.block_on(Suite::test_all(Fresh)).unwrap();
+    runtime
+        .block_on(Suite::test_all(FreshStoreBuilder))
+        .unwrap();
 }

@@ -172,7 +172,7 @@ impl Driver {
     }
 
     pub(crate) async fn capture(&self) -> io::Result<Capture> {
-        let encode = self.ask(|done| Job::Capture { done }).await?;
+        let encode = self.run_job(|done| Job::Capture { done }).await?;
         let meta = SnapshotMeta {
             last_log_id: self.last_applied,
             last_membership: self.membership.clone(),
@@ -185,7 +185,7 @@ impl Driver {
     }
 
     /// Sends a job and waits for its outcome.
-    async fn ask<T>(&self, job: impl FnOnce(oneshot::Sender<T>) -> Job) -> io::Result<T> {
+    async fn run_job<T>(&self, job: impl FnOnce(oneshot::Sender<T>) -> Job) -> io::Result<T> {
         let gone =
             || io::Error::other("the state machine thread has exited: it panicked or was stopped");
         let (done, outcome) = oneshot::channel();
@@ -218,7 +218,7 @@ impl RaftStateMachine<TypeConfig> for Driver {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
                 }
             }
-            self.ask(|done| Job::Apply { entries, done }).await??;
+            self.run_job(|done| Job::Apply { entries, done }).await??;
         }
         Ok(())
     }
@@ -248,7 +248,7 @@ impl RaftStateMachine<TypeConfig> for Driver {
             return Err(io::Error::other("the snapshot does not match its metadata"));
         }
         let last_index = meta.last_log_id.map_or(0, |id| id.index);
-        self.ask(|done| Job::Restore {
+        self.run_job(|done| Job::Restore {
             last_index,
             state,
             done,

@@ -34,29 +34,29 @@ pub(crate) struct ElectionTimer {
     pub(crate) timing: AdaptiveTiming,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) contact: Arc<Mutex<LeaderContact>>,
-    pub(crate) called: Arc<Notify>,
+    pub(crate) campaign_requested: Arc<Notify>,
     /// The last term in which this member was the leader, and when that began.
     pub(crate) elected: Option<(u64, std::time::Instant)>,
 }
 
 impl ElectionTimer {
     pub(crate) async fn run(mut self) {
-        while self.keep().await.is_some() {}
+        while self.step().await.is_some() {}
     }
 
     /// Performs the next action for the current role. Returns `None` once the member has stopped.
-    async fn keep(&mut self) -> Option<()> {
+    async fn step(&mut self) -> Option<()> {
         let status = self.status.borrow_and_update().clone();
         match status.role {
-            Role::Leader => self.lead(&status).await,
+            Role::Leader => self.send_heartbeat(&status).await,
             _ if !self.may_campaign(&status) => self.status.changed().await.ok(),
             Role::Candidate => self.await_votes(&status).await,
-            Role::Follower | Role::Learner => self.listen(&status).await,
+            Role::Follower | Role::Learner => self.await_election_timeout(&status).await,
         }
     }
 
     /// Waits for one heartbeat interval, then sends a heartbeat unless they are paused.
-    async fn lead(&mut self, status: &Status) -> Option<()> {
+    async fn send_heartbeat(&mut self, status: &Status) -> Option<()> {
         let elected = match self.elected {
             Some((term, at)) if term == status.term => at,
             _ => {
@@ -65,7 +65,7 @@ impl ElectionTimer {
             }
         };
         let timing = self.timing.current();
-        if !self.rest(timing.heartbeat).await? {
+        if !self.sleep_unless_woken(timing.heartbeat).await? {
             return Some(());
         }
         let silence = quorum_contact::silence(&self.consensus)
@@ -101,25 +101,25 @@ impl ElectionTimer {
     }
 
     /// Sleeps for `time` and returns `true`, or returns `false` if woken early.
-    async fn rest(&mut self, time: Duration) -> Option<bool> {
+    async fn sleep_unless_woken(&mut self, time: Duration) -> Option<bool> {
         tokio::select! {
             biased;
             changed = self.status.changed() => changed.ok().map(|()| false),
-            () = self.called.notified() => Some(false),
+            () = self.campaign_requested.notified() => Some(false),
             () = tokio::time::sleep(time) => Some(true),
         }
     }
 
     /// Waits for the election timeout, then starts an election.
-    async fn listen(&mut self, status: &Status) -> Option<()> {
+    async fn await_election_timeout(&mut self, status: &Status) -> Option<()> {
         let leader = status.leader.as_ref().map(|leader| leader.id);
         let others = status.members.iter().map(|member| member.id);
         let before = others.filter(|id| *id > self.id && Some(*id) != leader);
-        let turn = u32::try_from(before.count()).unwrap_or(u32::MAX);
+        let rank = u32::try_from(before.count()).unwrap_or(u32::MAX);
         let is_alone = status.members.iter().all(|member| member.id == self.id);
         let timing = self.timing.current();
-        self.contact().borne = timing.election_max;
-        let election_deadline = self.contact().election_deadline(&timing, turn, is_alone);
+        self.contact().max_gap = timing.election_max;
+        let election_deadline = self.contact().election_deadline(&timing, rank, is_alone);
         let left = match election_deadline {
             Some(at) => at.saturating_duration_since(clock::now()),
             None => timing.election_max,
@@ -131,7 +131,7 @@ impl ElectionTimer {
         // once a new leader has been followed for a while.
         let left = left.min(timing.lease);
         let wakes_at = Instant::now() + left;
-        if self.rest(left).await? && wakes_at.elapsed() > timing.lease / 8 {
+        if self.sleep_unless_woken(left).await? && wakes_at.elapsed() > timing.lease / 8 {
             // A late wake-up means that this host was paused or short of CPU. Postpone the
             // election, because the leader's messages may still be unread, and the leader may have
             // been paused too.
@@ -144,7 +144,7 @@ impl ElectionTimer {
     /// leader, then starts an election.
     async fn campaign(&mut self, status: &Status) -> Option<()> {
         let began = clock::now();
-        self.contact().stands = true;
+        self.contact().is_campaigning = true;
         // The silence may mean that the network has become slower.
         self.timing.probe_all();
         let pre_vote_granted = self.pre_vote_granted(status, began).await;
@@ -162,7 +162,7 @@ impl ElectionTimer {
             let asked = self.consensus.trigger().elect(false).await;
             // Accept leaders' messages again. From here on, openraft checks them against the new
             // term.
-            self.contact().is_deaf = false;
+            self.contact().is_ignoring_leader = false;
             asked.ok()?;
             // Wait for the term to increase. openraft may take a while to start the election, and
             // triggering it again would increment the term again.
@@ -191,7 +191,7 @@ impl ElectionTimer {
             let timing = timing.clone();
             async move {
                 tokio::time::sleep(pause).await;
-                let timing = timing.towards(member.id);
+                let timing = timing.for_peer(member.id);
                 let ask = RequestBody::PreVote(request);
                 let answer = network.ask(&member, CallKind::Vote, ask, timing.election_max);
                 let would = matches!(answer.await, Ok(Response::Vote(vote)) if vote.vote_granted);

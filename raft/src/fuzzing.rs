@@ -12,11 +12,11 @@ pub use crate::log::fuzzing::log_segment;
 
 /// Round-trips a request between members.
 pub fn request(bytes: &[u8]) -> Option<()> {
-    again::<Request>(bytes)
+    check_round_trip::<Request>(bytes)
 }
 
 pub fn answer(bytes: &[u8]) -> Option<()> {
-    again::<Response>(bytes)
+    check_round_trip::<Response>(bytes)
 }
 
 /// Round-trips a snapshot's metadata.
@@ -28,7 +28,7 @@ pub fn snapshot_description(bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-fn again<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<()> {
+fn check_round_trip<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<()> {
     let frame: T = codec::decode(bytes).ok()?;
     let written = codec::encode(&frame).expect("what was read can be written");
     let read: T = codec::decode(&written).expect("what was written can be read");

@@ -10,13 +10,13 @@ use crate::types::LogId;
 
 /// Length of the window in which the longest gap between a leader's messages is tracked. The
 /// current and the previous window count, so a gap is remembered for one to two windows.
-const MEMORY: Duration = Duration::from_secs(60);
+const GAP_WINDOW: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) struct LeaderContact {
     began: Instant,
     /// When a leader's message last arrived, whether or not it was accepted, or was acknowledged.
-    spoken: Option<Instant>,
+    last_contact: Option<Instant>,
     /// When a leader's message was last accepted.
     pub(crate) at: Option<Instant>,
     /// The leader whose message was last accepted, and since when this member has followed it
@@ -28,21 +28,21 @@ pub(crate) struct LeaderContact {
     /// the previous window.
     longest: [Duration; 2],
     /// Upper limit for recorded gaps. Gaps of this length or more are ignored.
-    pub(crate) borne: Duration,
+    pub(crate) max_gap: Duration,
     /// Number of a leader's messages that this member has not responded to yet, usually because it
     /// waits for its own disk. The leader sends no more until then, so that time is no silence.
     pub(crate) unanswered: usize,
-    stretch_began: Instant,
+    window_start: Instant,
     /// Whether this member is campaigning.
-    pub(crate) stands: bool,
+    pub(crate) is_campaigning: bool,
     /// Whether this member refused a pre-vote because the candidate's log is behind its own. It
     /// then campaigns as soon as the leader's lease expires.
-    is_called: bool,
-    pub(crate) is_deaf: bool,
+    is_campaign_requested: bool,
+    pub(crate) is_ignoring_leader: bool,
     voted_for_itself: Option<Instant>,
     /// This member does not campaign before this time, so that another candidate can win or its own
     /// last attempt can finish.
-    held_until: Instant,
+    no_campaign_before: Instant,
     /// The last entry that this member acknowledged, if a disk rollback (such as a restored VM
     /// image) has lost it. Until the entry has been replicated again, this member does not
     /// campaign, and votes only for candidates that have the entry, because a leader without it
@@ -51,24 +51,24 @@ pub(crate) struct LeaderContact {
 }
 
 impl LeaderContact {
-    /// Creates a tracker. `borne` is the upper limit for the gaps between a leader's messages that
+    /// Creates a tracker. `max_gap` is the upper limit for the gaps between a leader's messages that
     /// it records.
-    pub(crate) fn new(now: Instant, borne: Duration) -> Self {
+    pub(crate) fn new(now: Instant, max_gap: Duration) -> Self {
         Self {
             began: now,
-            spoken: None,
+            last_contact: None,
             at: None,
             leader: None,
             previous: None,
             longest: [Duration::ZERO; 2],
-            borne,
+            max_gap,
             unanswered: 0,
-            stretch_began: now,
-            stands: false,
-            is_called: false,
-            is_deaf: false,
+            window_start: now,
+            is_campaigning: false,
+            is_campaign_requested: false,
+            is_ignoring_leader: false,
             voted_for_itself: None,
-            held_until: now,
+            no_campaign_before: now,
             lost: None,
         }
     }
@@ -76,14 +76,14 @@ impl LeaderContact {
     /// Records a message from a leader and returns whether it may be acknowledged. Must be called
     /// before acknowledging, because that starts the leader's lease.
     pub(crate) fn on_leader_message(&mut self, leader: MemberId, now: Instant) -> bool {
-        if let Some(spoken) = self.spoken
+        if let Some(last_contact) = self.last_contact
             && self.leader.is_some_and(|(known, _)| known == leader)
         {
-            self.remember(now - spoken, now);
+            self.record_gap(now - last_contact, now);
         }
-        self.spoken = Some(now);
-        self.is_called = false;
-        !self.is_deaf
+        self.last_contact = Some(now);
+        self.is_campaign_requested = false;
+        !self.is_ignoring_leader
     }
 
     /// Prepares this member to vote for itself. Returns `false` if a leader's message has arrived
@@ -96,61 +96,62 @@ impl LeaderContact {
         now: Instant,
         timing: &Timing,
     ) -> bool {
-        self.is_deaf =
-            self.is_silent_since(since) && self.is_over(now, timing) && self.lost.is_none();
-        if self.is_deaf {
+        self.is_ignoring_leader = self.is_silent_since(since)
+            && self.is_lease_expired(now, timing)
+            && self.lost.is_none();
+        if self.is_ignoring_leader {
             self.voted_for_itself = Some(now);
         }
-        self.is_deaf
+        self.is_ignoring_leader
     }
 
     /// Returns whether this member may have been elected too recently for any follower to have
     /// acknowledged it.
-    pub(crate) fn may_be_new(&self, now: Instant, timing: &Timing) -> bool {
+    pub(crate) fn may_be_newly_elected(&self, now: Instant, timing: &Timing) -> bool {
         self.voted_for_itself
             .is_some_and(|voted| now.saturating_duration_since(voted) < timing.election_max * 2)
     }
 
     /// Records that a leader's message was accepted. This can be later than its arrival, because
     /// accepting it may involve a disk write.
-    pub(crate) fn follows(&mut self, leader: MemberId, now: Instant) {
+    pub(crate) fn on_message_accepted(&mut self, leader: MemberId, now: Instant) {
         if self.leader.is_none_or(|(known, _)| known != leader) {
             self.previous = self.leader.map(|(id, _)| id).zip(self.at);
             self.leader = Some((leader, now));
         }
         self.at = Some(now);
-        self.spoken = self.spoken.max(Some(now));
+        self.last_contact = self.last_contact.max(Some(now));
     }
 
     /// Records a message that was rejected because its sender is no longer the leader. If the
     /// sender is the previous leader, it was replaced while still alive, so the time since its last
     /// accepted message is recorded as a gap.
-    pub(crate) fn refuses(&mut self, leader: MemberId, now: Instant) {
+    pub(crate) fn on_message_rejected(&mut self, leader: MemberId, now: Instant) {
         if let Some((_, at)) = self.previous.take_if(|(previous, _)| *previous == leader) {
-            self.remember(now - at, now);
+            self.record_gap(now - at, now);
         }
     }
 
     /// Records a gap after which the leader was still alive. Gaps beyond the maximum are ignored,
     /// because the message that ends one may be a lost leader's last packet, delayed by the
     /// network.
-    fn remember(&mut self, silence: Duration, now: Instant) {
-        if silence >= self.borne {
+    fn record_gap(&mut self, silence: Duration, now: Instant) {
+        if silence >= self.max_gap {
             return;
         }
-        if now - self.stretch_began > MEMORY {
+        if now - self.window_start > GAP_WINDOW {
             self.longest = [Duration::ZERO, self.longest[0]];
-            self.stretch_began = now;
+            self.window_start = now;
         }
         self.longest[0] = self.longest[0].max(silence);
     }
 
     /// Returns whether every leader lease that could rely on this member has expired.
-    pub(crate) fn is_over(&self, now: Instant, timing: &Timing) -> bool {
+    pub(crate) fn is_lease_expired(&self, now: Instant, timing: &Timing) -> bool {
         self.unanswered == 0
-            && self
-                .spoken
-                .is_none_or(|spoken| now.saturating_duration_since(spoken) >= timing.lease)
+            && self.last_contact.is_none_or(|last_contact| {
+                now.saturating_duration_since(last_contact) >= timing.lease
+            })
     }
 
     /// Returns when this member starts an election if no leader's message arrives first, or `None`
@@ -160,22 +161,22 @@ impl LeaderContact {
     pub(crate) fn election_deadline(
         &self,
         timing: &Timing,
-        turn: u32,
+        rank: u32,
         is_alone: bool,
     ) -> Option<Instant> {
         if self.lost.is_some() || self.unanswered > 0 {
             return None;
         }
-        let spoken = self.spoken.unwrap_or(self.began);
+        let last_contact = self.last_contact.unwrap_or(self.began);
         // Other members received the leader's last message slightly later, and refuse votes for
         // that much longer.
         let at_least = timing.lease + timing.lease / 32;
-        if self.is_called || is_alone {
+        if self.is_campaign_requested || is_alone {
             // Still wait for the lease, because a leader's message may have arrived at the same
             // time as the other member's pre-vote request.
-            return Some((spoken + at_least).max(self.held_until));
+            return Some((last_contact + at_least).max(self.no_campaign_before));
         }
-        let is_known = |since: Instant| spoken - since >= timing.election_max;
+        let is_known = |since: Instant| last_contact - since >= timing.election_max;
         let time_limit = match self.leader {
             Some((_, since)) if is_known(since) => {
                 let longest = self.longest[0].max(self.longest[1]);
@@ -183,44 +184,45 @@ impl LeaderContact {
             }
             _ => timing.election_max,
         };
-        let in_turn = spoken + time_limit + timing.lease / 16 * turn;
-        Some(in_turn.max(self.held_until))
+        let in_turn = last_contact + time_limit + timing.lease / 16 * rank;
+        Some(in_turn.max(self.no_campaign_before))
     }
 
-    pub(crate) fn calls(&mut self) {
-        self.is_called = true;
+    pub(crate) fn request_campaign(&mut self) {
+        self.is_campaign_requested = true;
     }
 
     pub(crate) fn hold(&mut self, until: Instant) {
-        self.held_until = self.held_until.max(until);
+        self.no_campaign_before = self.no_campaign_before.max(until);
     }
 
     /// Postpones campaigning until `until`, because this member granted a vote or pre-vote. If this
     /// member is campaigning too, it yields only if the other candidate has priority
     /// (`goes_first`), so that exactly one of the two continues.
-    pub(crate) fn yields(&mut self, goes_first: bool, until: Instant) {
-        if goes_first || !self.stands {
+    pub(crate) fn yield_to_candidate(&mut self, goes_first: bool, until: Instant) {
+        if goes_first || !self.is_campaigning {
             self.hold(until);
         }
     }
 
     pub(crate) fn silence(&self, now: Instant) -> Duration {
-        now - self.spoken.unwrap_or(self.began)
+        now - self.last_contact.unwrap_or(self.began)
     }
 
     pub(crate) fn is_silent_since(&self, moment: Instant) -> bool {
-        self.spoken.is_none_or(|spoken| spoken <= moment)
+        self.last_contact
+            .is_none_or(|last_contact| last_contact <= moment)
     }
 
     /// Ends the campaign and postpones the next one until `until`.
     pub(crate) fn end_campaign(&mut self, until: Instant) {
-        self.stands = false;
+        self.is_campaigning = false;
         self.hold(until);
     }
 
     /// Returns whether a campaign that started at `since` should continue.
     pub(crate) fn may_continue(&self, since: Instant) -> bool {
-        self.is_silent_since(since) && self.held_until <= since && self.lost.is_none()
+        self.is_silent_since(since) && self.no_campaign_before <= since && self.lost.is_none()
     }
 }
 
@@ -231,77 +233,83 @@ mod tests {
     const TIMING: Timing = Timing::lan();
 
     /// Returns the election timeout after leader messages that arrived with these gaps.
-    fn patience(silences_ms: impl IntoIterator<Item = u64>) -> Duration {
+    fn election_timeout_after(silences_ms: impl IntoIterator<Item = u64>) -> Duration {
         let mut now = Instant::now();
         let mut contact = LeaderContact::new(now, TIMING.election_max);
         for silence in silences_ms {
             now += Duration::from_millis(silence);
-            hear(&mut contact, 1, now);
+            receive_heartbeat(&mut contact, 1, now);
         }
         contact.election_deadline(&TIMING, 0, false).unwrap() - now
     }
 
-    fn hear(contact: &mut LeaderContact, leader: MemberId, now: Instant) {
+    fn receive_heartbeat(contact: &mut LeaderContact, leader: MemberId, now: Instant) {
         contact.on_leader_message(leader, now);
-        contact.follows(leader, now);
+        contact.on_message_accepted(leader, now);
     }
 
     #[test]
     fn regular_heartbeats_shorten_failure_detection() {
         let soon = TIMING.lease + TIMING.lease / 32;
-        assert_eq!(patience([60; 100]), soon);
-        assert_eq!(patience([2; 5000]), soon);
+        assert_eq!(election_timeout_after([60; 100]), soon);
+        assert_eq!(election_timeout_after([2; 5000]), soon);
         let once_late = [60; 50].into_iter().chain([120]).chain([60; 50]);
-        assert_eq!(patience(once_late), Duration::from_millis(240));
+        assert_eq!(
+            election_timeout_after(once_late),
+            Duration::from_millis(240)
+        );
         let long_ago = [60, 120].into_iter().chain([60; 2500]);
-        assert_eq!(patience(long_ago), soon);
-        assert_eq!(patience([60, 500, 60, 700]), TIMING.election_max);
+        assert_eq!(election_timeout_after(long_ago), soon);
+        assert_eq!(
+            election_timeout_after([60, 500, 60, 700]),
+            TIMING.election_max
+        );
     }
 
     #[test]
-    fn a_leader_that_is_new_gets_time() {
-        assert_eq!(patience([]), TIMING.election_max);
-        assert_eq!(patience([60; 5]), TIMING.election_max);
+    fn new_leader_gets_a_grace_period() {
+        assert_eq!(election_timeout_after([]), TIMING.election_max);
+        assert_eq!(election_timeout_after([60; 5]), TIMING.election_max);
     }
 
     #[test]
-    fn a_leader_that_was_given_up_too_soon_is_borne_longer_next_time() {
+    fn premature_election_lengthens_the_next_timeout() {
         // Leader 2 succeeds leader 1. A deposed leader's message arrives after `after` heartbeats
         // of leader 2.
-        let patience = |who, after| {
+        let election_timeout_after = |who, after| {
             let mut now = Instant::now();
             let mut contact = LeaderContact::new(now, TIMING.election_max);
             for leader in [1, 2] {
                 for beat in 0..50 {
                     now += TIMING.heartbeat;
-                    hear(&mut contact, leader, now);
+                    receive_heartbeat(&mut contact, leader, now);
                     if (leader, beat) == (2, after) {
-                        contact.refuses(who, now);
+                        contact.on_message_rejected(who, now);
                     }
                 }
             }
             contact.election_deadline(&TIMING, 0, false).unwrap() - now
         };
-        assert!(patience(3, 6) < TIMING.lease * 2);
-        assert_eq!(patience(1, 6), TIMING.election_max);
+        assert!(election_timeout_after(3, 6) < TIMING.lease * 2);
+        assert_eq!(election_timeout_after(1, 6), TIMING.election_max);
         // The gap exceeds the maximum, so the old leader really was lost.
-        assert!(patience(1, 20) < TIMING.lease * 2);
+        assert!(election_timeout_after(1, 20) < TIMING.lease * 2);
     }
 
     #[test]
     fn member_ahead_of_a_candidate_campaigns_early() {
         let now = Instant::now();
         let mut contact = LeaderContact::new(now, TIMING.election_max);
-        contact.calls();
+        contact.request_campaign();
         let soon = now + TIMING.lease + TIMING.lease / 32;
         assert_eq!(contact.election_deadline(&TIMING, 2, false), Some(soon));
-        hear(&mut contact, 1, now);
+        receive_heartbeat(&mut contact, 1, now);
         let late = now + TIMING.election_max;
         assert_eq!(contact.election_deadline(&TIMING, 0, false), Some(late));
         // A sole voter still waits, because the old leader may hold a read lease that relies on it.
         assert_eq!(contact.election_deadline(&TIMING, 0, true), Some(soon));
         // A leader's message arrived just before the other member's request.
-        contact.calls();
+        contact.request_campaign();
         assert_eq!(contact.election_deadline(&TIMING, 0, false), Some(soon));
     }
 
@@ -310,18 +318,18 @@ mod tests {
         let now = Instant::now();
         let later = now + TIMING.lease;
         let mut contact = LeaderContact::new(now, TIMING.election_max);
-        hear(&mut contact, 1, now);
+        receive_heartbeat(&mut contact, 1, now);
         let soon = later - TIMING.heartbeat;
         assert!(
             !contact.begin_self_vote(soon, soon, &TIMING),
             "a lease depends on it"
         );
-        assert!(!contact.may_be_new(soon, &TIMING));
+        assert!(!contact.may_be_newly_elected(soon, &TIMING));
         assert!(contact.begin_self_vote(later, later, &TIMING));
-        assert!(contact.may_be_new(later, &TIMING));
-        assert!(!contact.may_be_new(later + TIMING.election_max * 2, &TIMING));
+        assert!(contact.may_be_newly_elected(later, &TIMING));
+        assert!(!contact.may_be_newly_elected(later + TIMING.election_max * 2, &TIMING));
         assert!(!contact.on_leader_message(1, later + TIMING.heartbeat));
-        contact.is_deaf = false;
+        contact.is_ignoring_leader = false;
         let much_later = later + TIMING.lease * 2;
         assert!(
             !contact.begin_self_vote(later, much_later, &TIMING),
@@ -335,10 +343,10 @@ mod tests {
         let now = Instant::now();
         let until = now + TIMING.lease;
         let mut contact = LeaderContact::new(now, TIMING.election_max);
-        contact.stands = true;
-        contact.yields(false, until);
+        contact.is_campaigning = true;
+        contact.yield_to_candidate(false, until);
         assert!(contact.may_continue(now));
-        contact.yields(true, until);
+        contact.yield_to_candidate(true, until);
         assert!(!contact.may_continue(now));
         assert!(contact.may_continue(until));
     }
@@ -347,11 +355,11 @@ mod tests {
     fn no_campaign_while_a_lease_may_be_active() {
         let now = Instant::now();
         let mut contact = LeaderContact::new(now - Duration::from_secs(9), TIMING.election_max);
-        hear(&mut contact, 1, now);
-        let stands = contact.election_deadline(&TIMING, 0, false).unwrap();
-        assert!(!contact.is_over(now + TIMING.read_lease(), &TIMING));
-        assert!(contact.is_over(stands, &TIMING));
-        assert!(contact.election_deadline(&TIMING, 1, false).unwrap() > stands);
+        receive_heartbeat(&mut contact, 1, now);
+        let deadline = contact.election_deadline(&TIMING, 0, false).unwrap();
+        assert!(!contact.is_lease_expired(now + TIMING.read_lease(), &TIMING));
+        assert!(contact.is_lease_expired(deadline, &TIMING));
+        assert!(contact.election_deadline(&TIMING, 1, false).unwrap() > deadline);
         contact.lost = Some(crate::types::log_id(1, 1, 1));
         assert_eq!(contact.election_deadline(&TIMING, 0, false), None);
     }

@@ -177,7 +177,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 impl Link {
     fn timing(&self) -> Timing {
-        self.network.timing.towards(self.to.id)
+        self.network.timing.for_peer(self.to.id)
     }
 
     async fn ask(
@@ -190,7 +190,7 @@ impl Link {
     }
 
     /// Waits until `Network::announce` has been called with an index greater than `index`.
-    pub(crate) async fn announced_beyond(&self, index: u64) {
+    pub(crate) async fn wait_announced_after(&self, index: u64) {
         let mut announced = self.network.announced.subscribe();
         // This cannot fail, because the link itself holds a sender.
         let _ = announced.wait_for(|highest| *highest > index).await;
@@ -283,7 +283,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &'s mut self,
         requests: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, appends::Answer>, RPCError<TypeConfig>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, appends::AppendResult>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {

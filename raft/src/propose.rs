@@ -1,7 +1,7 @@
 //! Batches proposals from many callers through one queue.
 //!
 //! One task submits all queued proposals as a batch, once the previous batch has completed or
-//! [`GATHER`] has elapsed. A task per batch delivers the replies. The log's writer batches the disk
+//! [`MAX_BATCH_DELAY`] has elapsed. A task per batch delivers the replies. The log's writer batches the disk
 //! writes again.
 
 use std::sync::Arc;
@@ -43,7 +43,7 @@ const UNIT_BYTES: usize = 1024;
 /// because a follower receives only one request with entries at a time anyway. It avoids small
 /// batches, each of which costs a flush and several thread wake-ups. If disks or links are slower
 /// than this, batches overlap.
-const GATHER: Duration = Duration::from_millis(5);
+const MAX_BATCH_DELAY: Duration = Duration::from_millis(5);
 
 /// Delay before resubmitting a batch to a leader that temporarily lacks a quorum.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
@@ -76,7 +76,7 @@ struct Proposal {
 /// The task that drains the queue.
 pub(crate) struct ProposeTask {
     queue: burst_queue::Receiver<Proposal>,
-    lane: Lane,
+    lane: BatchContext,
     /// While true, no batch is submitted, because leadership is being transferred.
     paused: watch::Receiver<bool>,
     in_flight: Arc<Semaphore>,
@@ -84,7 +84,7 @@ pub(crate) struct ProposeTask {
 
 /// The context for submitting a batch and collecting its results.
 #[derive(Clone)]
-struct Lane {
+struct BatchContext {
     consensus: Consensus,
     timing: AdaptiveTiming,
     status: watch::Receiver<Status>,
@@ -104,7 +104,7 @@ impl Proposer {
         };
         let task = ProposeTask {
             queue: receiver,
-            lane: Lane {
+            lane: BatchContext {
                 consensus,
                 timing,
                 status,
@@ -125,7 +125,7 @@ impl Proposer {
         }
         let (reply, outcome) = oneshot::channel();
         let proposal = Proposal { data, reply };
-        let time_limit = || self.timing.current().patience();
+        let time_limit = || self.timing.current().quorum_timeout();
         match self.queue.send(proposal, time_limit).await {
             Ok(()) => {}
             Err(SendError::Closed) => return Err(ProposeError::Stopped),
@@ -154,18 +154,19 @@ impl ProposeTask {
             let bytes: usize = batch.iter().map(|proposal| proposal.data.len()).sum();
             let units = (bytes / UNIT_BYTES + batch.len()).min(IN_FLIGHT_UNITS);
             let units = u32::try_from(units).expect("bounded by the constant above");
-            let Ok(room) = self.in_flight.clone().acquire_many_owned(units).await else {
+            let Ok(permit) = self.in_flight.clone().acquire_many_owned(units).await else {
                 return;
             };
             let Ok(results) = self.lane.submit(&batch).await else {
                 for proposal in batch {
-                    proposal.answer(Err(ProposeError::Stopped));
+                    proposal.respond(Err(ProposeError::Stopped));
                 }
                 continue;
             };
-            let carried = TypeConfig::spawn(self.lane.clone().carry(batch, results, room));
+            let carried =
+                TypeConfig::spawn(self.lane.clone().deliver_results(batch, results, permit));
             // The batch's task keeps running after the timeout.
-            let _ = tokio::time::timeout(GATHER, carried).await;
+            let _ = tokio::time::timeout(MAX_BATCH_DELAY, carried).await;
         }
     }
 }
@@ -183,7 +184,7 @@ fn take_batch(waiting: &mut Vec<Proposal>) -> Vec<Proposal> {
     std::mem::replace(waiting, rest)
 }
 
-impl Lane {
+impl BatchContext {
     /// Submits a batch. Returns `None` if it was not submitted, because this leader has no quorum.
     async fn submit(&self, batch: &[Proposal]) -> Result<Option<Results>, Fatal<TypeConfig>> {
         if quorum_contact::is_lost(&self.consensus, &self.timing.current()) {
@@ -194,7 +195,7 @@ impl Lane {
     }
 
     /// Waits for the results of a batch and delivers them to the proposers.
-    async fn carry(
+    async fn deliver_results(
         self,
         mut batch: Vec<Proposal>,
         mut results: Option<Results>,
@@ -213,7 +214,7 @@ impl Lane {
             // for a while, because the lease may be renewed shortly.
             if began.elapsed() >= self.timing.current().election_max {
                 for proposal in refused {
-                    proposal.answer(Err(ProposeError::NoQuorum));
+                    proposal.respond(Err(ProposeError::NoQuorum));
                 }
                 return;
             }
@@ -223,7 +224,7 @@ impl Lane {
                 Ok(results) => results,
                 Err(_) => {
                     for proposal in batch {
-                        proposal.answer(Err(ProposeError::Stopped));
+                        proposal.respond(Err(ProposeError::Stopped));
                     }
                     return;
                 }
@@ -242,7 +243,7 @@ impl Lane {
         let mut refused = Vec::new();
         let mut waiting = batch.into_iter();
         let mut lost = std::pin::pin!(leadership_lost(self.status.clone(), &self.timing));
-        let mut late = std::pin::pin!(self.timing.expired(began, Timing::patience));
+        let mut late = std::pin::pin!(self.timing.expired(began, Timing::quorum_timeout));
         while waiting.len() > 0 {
             let result = tokio::select! {
                 // A fixed polling order keeps simulations deterministic.
@@ -255,7 +256,7 @@ impl Lane {
                 break;
             };
             match result {
-                Some(Ok(Ok(written))) => proposal.answer(Ok(Applied {
+                Some(Ok(Ok(written))) => proposal.respond(Ok(Applied {
                     index: written.log_id.index,
                     term: written.log_id.leader_id.term,
                     reply: written.response.0,
@@ -266,17 +267,17 @@ impl Lane {
                     refused.push(proposal);
                 }
                 Some(Ok(Err(ClientWriteError::ForwardToLeader(forward)))) => {
-                    proposal.answer(Err(ProposeError::NotLeader {
+                    proposal.respond(Err(ProposeError::NotLeader {
                         leader: leader_of(forward),
                     }));
                 }
                 // The entry was appended and then discarded or abandoned. Another leader may still
                 // commit it.
-                Some(Ok(Err(_)) | Err(_)) => proposal.answer(Err(ProposeError::Unknown)),
+                Some(Ok(Err(_)) | Err(_)) => proposal.respond(Err(ProposeError::Unknown)),
                 None => {
-                    proposal.answer(Err(ProposeError::Unknown));
+                    proposal.respond(Err(ProposeError::Unknown));
                     for proposal in waiting.by_ref() {
-                        proposal.answer(Err(ProposeError::Unknown));
+                        proposal.respond(Err(ProposeError::Unknown));
                     }
                 }
             }
@@ -286,7 +287,7 @@ impl Lane {
 }
 
 impl Proposal {
-    fn answer(self, outcome: Outcome) {
+    fn respond(self, outcome: Outcome) {
         // The caller may have stopped waiting.
         let _ = self.reply.send(outcome);
     }

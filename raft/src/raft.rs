@@ -99,13 +99,13 @@ impl Raft {
             leads = status.wait_for(Status::is_leader) => if leads.is_err() {
                 return Err(InitializeError::Stopped("while starting".into()));
             },
-            () = timing.expired(tokio::time::Instant::now(), Timing::patience) => {
+            () = timing.expired(tokio::time::Instant::now(), Timing::quorum_timeout) => {
                 return Err(InitializeError::TimedOut);
             }
         }
         // Entry 0 is the membership, and entry 1 is the leader's blank entry. Proposals come after
         // that.
-        match self.wait_applied(1, self.timing().patience()).await {
+        match self.wait_applied(1, self.timing().quorum_timeout()).await {
             Ok(()) => Ok(()),
             Err(WaitError::Stopped) => Err(InitializeError::Stopped("while starting".into())),
             Err(WaitError::TimedOut) => Err(InitializeError::TimedOut),
@@ -154,7 +154,7 @@ impl Raft {
     /// meanwhile, the error names the new one and the caller should retry.
     pub async fn read_barrier_anywhere(&self) -> Result<u64, ReadError> {
         let status = self.inner.parts.status.clone();
-        self.read(self.inner.parts.reader.barrier_anywhere(status))
+        self.read(self.inner.parts.reader.barrier_on_any_member(status))
             .await
     }
 
@@ -306,7 +306,7 @@ impl Raft {
     /// Stops this member immediately, which looks like a crash to the others. Does not wait for it
     /// to stop.
     pub fn abort(&self) {
-        self.inner.request_stop(Stop::AtOnce);
+        self.inner.request_stop(Stop::Immediately);
     }
 
     /// Stops this member, and waits until its threads have exited and its directory is unlocked.
@@ -348,6 +348,6 @@ impl Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.request_stop(Stop::AtOnce);
+        self.request_stop(Stop::Immediately);
     }
 }

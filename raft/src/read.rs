@@ -31,18 +31,18 @@ impl Reader {
     /// write, and returns it. Needs no round trip while the lease is valid.
     pub(crate) async fn barrier(&self) -> Result<u64, ReadError> {
         let index = self.read_index(self.timing.current().read_lease()).await?;
-        self.reach(index).await
+        self.wait_for_read_index(index).await
     }
 
     /// Like `barrier`, but always confirms leadership with a quorum instead of relying on clocks.
     pub(crate) async fn confirm(&self) -> Result<u64, ReadError> {
         let index = self.read_index(Duration::ZERO).await?;
-        self.reach(index).await
+        self.wait_for_read_index(index).await
     }
 
     /// On any member: gets a read index from the leader, then waits for the local state machine. A
     /// dead leader never responds, so the wait ends with `NotLeader` as soon as another is elected.
-    pub(crate) async fn barrier_anywhere(
+    pub(crate) async fn barrier_on_any_member(
         &self,
         mut status: watch::Receiver<Status>,
     ) -> Result<u64, ReadError> {
@@ -54,12 +54,12 @@ impl Reader {
         let leader = known.or(followed).ok_or(ReadError::NoQuorum)?;
         let index = tokio::select! {
             biased;
-            index = self.ask_leader(&leader) => index?,
+            index = self.request_read_index(&leader) => index?,
             next = successor(&mut status, leader.id) => {
                 return Err(ReadError::NotLeader { leader: Some(next) });
             }
         };
-        self.reach(index).await
+        self.wait_for_read_index(index).await
     }
 
     /// Waits until the state machine has applied `index`.
@@ -77,9 +77,9 @@ impl Reader {
         }
     }
 
-    async fn reach(&self, index: u64) -> Result<u64, ReadError> {
+    async fn wait_for_read_index(&self, index: u64) -> Result<u64, ReadError> {
         match self
-            .wait_applied(index, self.timing.current().patience())
+            .wait_applied(index, self.timing.current().quorum_timeout())
             .await
         {
             Ok(()) => Ok(index),
@@ -99,8 +99,8 @@ impl Reader {
         Ok(linearizer.read_log_id().index())
     }
 
-    async fn ask_leader(&self, leader: &Member) -> Result<u64, ReadError> {
-        let deadline = self.timing.towards(leader.id).bulk_deadline();
+    async fn request_read_index(&self, leader: &Member) -> Result<u64, ReadError> {
+        let deadline = self.timing.for_peer(leader.id).bulk_deadline();
         let answer = self
             .network
             .ask(leader, CallKind::Other, RequestBody::ReadIndex, deadline)

@@ -83,7 +83,7 @@ pub fn create_from_snapshot(
     let vote = Vote::new(position.term, first.id);
     let (log, thread) = Log::open(&dir.log(), SEGMENT_BYTES, sealing)?;
     let begun = block_on(&dir, async {
-        let written = begin(log, vote, last).await;
+        let written = init_log(log, vote, last).await;
         written.map_err(at(&dir.log()))
     });
     // The purge is durable once the writer has exited.
@@ -91,7 +91,7 @@ pub fn create_from_snapshot(
     begun?;
     let meta = SnapshotMeta {
         last_log_id: Some(last),
-        last_membership: StoredMembership::new(Some(last), only(first)?),
+        last_membership: StoredMembership::new(Some(last), single_voter_membership(first)?),
     };
     let snapshots = SnapshotStore::open(&dir.snapshots(), 0, sealing)?;
     let saved = snapshots.save(&meta, state);
@@ -140,12 +140,12 @@ async fn read(
     })
 }
 
-async fn begin(mut log: Log, vote: Vote, last: LogId) -> std::io::Result<()> {
+async fn init_log(mut log: Log, vote: Vote, last: LogId) -> std::io::Result<()> {
     log.save_vote(&vote).await?;
     log.purge(last).await
 }
 
-fn only(member: Member) -> Result<Membership, StartError> {
+fn single_voter_membership(member: Member) -> Result<Membership, StartError> {
     let id = member.id;
     let nodes = BTreeMap::from([(id, Contact::from(member))]);
     Membership::new(vec![BTreeSet::from([id])], nodes)

@@ -44,7 +44,7 @@ pub(crate) enum Stop {
     /// Shut openraft down and let work in progress finish.
     Gracefully,
     /// Stop immediately, which looks like a crash to the other members.
-    AtOnce,
+    Immediately,
 }
 
 /// The components of a running member.
@@ -80,9 +80,9 @@ pub(crate) fn start(
     stopped: watch::Sender<bool>,
 ) -> io::Result<()> {
     #[cfg(test)]
-    if crate::sim::steps::are_taken() {
+    if crate::sim::steps::is_simulating() {
         crate::sim::steps::spawn(async move {
-            drop(live(config, machine, transport, started, stop).await);
+            drop(run_member(config, machine, transport, started, stop).await);
             stopped.send_replace(true);
         });
         return Ok(());
@@ -113,7 +113,7 @@ fn run(
             return;
         }
     };
-    let threads = runtime.block_on(live(config, machine, transport, started, stop));
+    let threads = runtime.block_on(run_member(config, machine, transport, started, stop));
     // Dropping the runtime's tasks closes the channels that keep the other threads alive.
     runtime.shutdown_timeout(FILE_WORK_TIMEOUT);
     let Some(threads) = threads else { return };
@@ -127,7 +127,7 @@ fn run(
 }
 
 /// Assembles a member and runs it until it is stopped.
-async fn live(
+async fn run_member(
     config: Config<DiskPath>,
     machine: Box<dyn Machine>,
     transport: Arc<dyn Transport>,
@@ -168,7 +168,7 @@ async fn build(
     let log_state = log.get_log_state().await.map_err(at(&dir.log()))?;
     let log_begins = log_state.last_purged_log_id.map_or(0, |id| id.index + 1);
     let voted = log.get_log_reader().await.read_vote().await;
-    let votes_from = match voted.map_err(at(&dir.log()))? {
+    let no_votes_before = match voted.map_err(at(&dir.log()))? {
         Some(_) => clock::now() + config.timing.lease,
         None => clock::now(),
     };
@@ -221,18 +221,18 @@ async fn build(
         clock::now(),
         config.timing.election_max,
     )));
-    let called = Arc::new(Notify::new());
-    let timekeeper = ElectionTimer {
+    let campaign_requested = Arc::new(Notify::new());
+    let election_timer = ElectionTimer {
         id: config.id,
         consensus: consensus.clone(),
         network: network.clone(),
         timing: timing.clone(),
         status: status.clone(),
         contact: contact.clone(),
-        called: called.clone(),
+        campaign_requested: campaign_requested.clone(),
         elected: None,
     };
-    TypeConfig::spawn(timekeeper.run());
+    TypeConfig::spawn(election_timer.run());
     let reader = Reader {
         consensus: consensus.clone(),
         network,
@@ -244,10 +244,10 @@ async fn build(
         consensus: consensus.clone(),
         reader: reader.clone(),
         snapshots,
-        votes_from,
+        no_votes_before,
         incoming: Arc::default(),
         contact,
-        called,
+        campaign_requested,
         timing,
     };
     let parts = Parts {

@@ -30,24 +30,26 @@ impl Seal {
         Self(Arc::new(key))
     }
 
-    /// Encrypts `bytes[from..]` in place. `place` is the associated data, which decryption must
+    /// Encrypts `bytes[from..]` in place. `associated_data` is the associated data, which decryption must
     /// match.
-    pub fn seal(&self, place: &[u8], from: usize, bytes: &mut Vec<u8>) {
+    pub fn seal(&self, associated_data: &[u8], from: usize, bytes: &mut Vec<u8>) {
         let (nonce, tag) = self
             .0
-            .seal_in_place_separate_tag(Aad::from(place), &mut bytes[from..])
+            .seal_in_place_separate_tag(Aad::from(associated_data), &mut bytes[from..])
             .expect("in-memory data is below the AEAD size limit");
         bytes.extend_from_slice(tag.as_ref());
         bytes.extend_from_slice(nonce.as_ref());
     }
 
-    /// Decrypts data that was encrypted with `place` as its associated data.
-    pub fn open(&self, place: &[u8], sealed: &[u8]) -> Result<Vec<u8>, Unopened> {
+    /// Decrypts data that was encrypted with `associated_data` as its associated data.
+    pub fn open(&self, associated_data: &[u8], sealed: &[u8]) -> Result<Vec<u8>, Unopened> {
         let end = sealed.len().checked_sub(NONCE_BYTES).ok_or(Unopened)?;
         let (sealed, nonce) = sealed.split_at(end);
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| Unopened)?;
         let mut bytes = sealed.to_vec();
-        let opened = self.0.open_in_place(nonce, Aad::from(place), &mut bytes);
+        let opened = self
+            .0
+            .open_in_place(nonce, Aad::from(associated_data), &mut bytes);
         let length = opened.map_err(|_| Unopened)?.len();
         bytes.truncate(length);
         Ok(bytes)
@@ -107,7 +109,7 @@ pub(crate) enum OpenError {
 pub(crate) fn open(
     sealing: Option<&Sealing>,
     is_sealed: bool,
-    place: &[u8],
+    associated_data: &[u8],
     bytes: &[u8],
 ) -> Result<Opened, OpenError> {
     let opened = |bytes, is_current| Opened { bytes, is_current };
@@ -118,9 +120,12 @@ pub(crate) fn open(
             Former::Plain => Ok(opened(bytes.to_vec(), false)),
             Former::Nothing | Former::Seal(_) => Err(OpenError::NotSealed),
         },
-        (Some(sealing), true) => match (sealing.seal.open(place, bytes), &sealing.former) {
+        (Some(sealing), true) => match (sealing.seal.open(associated_data, bytes), &sealing.former)
+        {
             (Ok(bytes), _) => Ok(opened(bytes, true)),
-            (Err(_), Former::Seal(previous)) => Ok(opened(previous.open(place, bytes)?, false)),
+            (Err(_), Former::Seal(previous)) => {
+                Ok(opened(previous.open(associated_data, bytes)?, false))
+            }
             (Err(error), _) => Err(error.into()),
         },
     }
@@ -130,16 +135,16 @@ pub(crate) fn open(
 mod tests {
     use super::*;
 
-    fn sealed(seal: &Seal, place: &[u8]) -> Vec<u8> {
+    fn sealed(seal: &Seal, associated_data: &[u8]) -> Vec<u8> {
         let mut bytes = b"head: body".to_vec();
-        seal.seal(place, 6, &mut bytes);
+        seal.seal(associated_data, 6, &mut bytes);
         assert_eq!(bytes.len(), 10 + Seal::EXTRA_BYTES);
         assert_eq!(&bytes[..6], b"head: ");
         bytes.split_off(6)
     }
 
     #[test]
-    fn sealed_data_opens_only_intact_in_place_and_with_its_key() {
+    fn opening_requires_intact_data_same_aad_and_key() {
         let seal = Seal::new(&[1; 32]);
         let other = Seal::new(&[2; 32]);
         let bytes = sealed(&seal, b"here");
@@ -156,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn older_files_are_taken_only_as_long_as_there_may_be_some() {
+    fn previous_sealing_is_accepted_only_during_migration() {
         let seal = Seal::new(&[1; 32]);
         let older = Seal::new(&[2; 32]);
         let new = sealed(&seal, b"x");

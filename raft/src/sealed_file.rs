@@ -124,7 +124,13 @@ impl SealedFile {
         let mut sealed = vec![0; plain + Seal::EXTRA_BYTES];
         let at = HEADER_BYTES as u64 + number * SEALED_BLOCK_BYTES as u64;
         self.file.read_exact_at(&mut sealed, at)?;
-        seal::open(self.sealing.as_ref(), true, &place(id, number), &sealed).map_err(invalid)
+        seal::open(
+            self.sealing.as_ref(),
+            true,
+            &associated_data(id, number),
+            &sealed,
+        )
+        .map_err(invalid)
     }
 }
 
@@ -175,7 +181,7 @@ impl SealedWriter {
         self.first_block[..bytes.len()].copy_from_slice(bytes);
         // Each encryption uses a new random nonce, so a block can be encrypted twice.
         let mut block = self.first_block.clone();
-        seal.seal(&place(*id, 0), 0, &mut block);
+        seal.seal(&associated_data(*id, 0), 0, &mut block);
         self.file.write_all_at(&block, HEADER_BYTES as u64)
     }
 
@@ -203,7 +209,7 @@ impl SealedWriter {
             self.first_block.clone_from(&block);
         }
         if let Some((seal, id)) = &self.sealed {
-            seal.seal(&place(*id, self.blocks), 0, &mut block);
+            seal.seal(&associated_data(*id, self.blocks), 0, &mut block);
         }
         self.blocks += 1;
         self.write(&block)?;
@@ -220,11 +226,11 @@ fn plain_bytes(length: u64) -> u64 {
     sealed.saturating_sub(blocks * Seal::EXTRA_BYTES as u64)
 }
 
-fn place(id: FileId, number: u64) -> [u8; 24] {
-    let mut place = [0; 24];
-    place[..16].copy_from_slice(&id);
-    place[16..].copy_from_slice(&number.to_le_bytes());
-    place
+fn associated_data(id: FileId, number: u64) -> [u8; 24] {
+    let mut associated_data = [0; 24];
+    associated_data[..16].copy_from_slice(&id);
+    associated_data[16..].copy_from_slice(&number.to_le_bytes());
+    associated_data
 }
 
 fn invalid(what: impl ToString) -> io::Error {
@@ -279,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_cannot_change_places_or_files() {
+    fn reordered_or_foreign_blocks_are_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let one = dir.path().join("one");
         let two = dir.path().join("two");

@@ -31,11 +31,11 @@ pub(crate) struct Server {
     pub(crate) snapshots: Arc<SnapshotStore>,
     /// No vote is granted before this time. After a restart, a leader's lease may still rely on
     /// this member's earlier acknowledgement, which openraft does not persist.
-    pub(crate) votes_from: Instant,
+    pub(crate) no_votes_before: Instant,
     pub(crate) incoming: Arc<Mutex<Option<Incoming>>>,
     pub(crate) contact: Arc<Mutex<LeaderContact>>,
     /// Wakes the election timer when this member should campaign immediately.
-    pub(crate) called: Arc<Notify>,
+    pub(crate) campaign_requested: Arc<Notify>,
     pub(crate) timing: AdaptiveTiming,
 }
 
@@ -49,16 +49,16 @@ pub(crate) struct Incoming {
 }
 
 /// Counts a leader's message as unanswered until it is dropped.
-struct Unanswered<'a>(&'a Server);
+struct PendingResponseGuard<'a>(&'a Server);
 
-impl<'a> Unanswered<'a> {
+impl<'a> PendingResponseGuard<'a> {
     fn new(server: &'a Server) -> Self {
         server.contact().unanswered += 1;
         Self(server)
     }
 }
 
-impl Drop for Unanswered<'_> {
+impl Drop for PendingResponseGuard<'_> {
     fn drop(&mut self) {
         self.0.contact().unanswered -= 1;
     }
@@ -88,9 +88,9 @@ impl Server {
                 if !self.contact().on_leader_message(request.from, clock::now()) {
                     return Err(Refusal::NotNow);
                 }
-                let _unanswered = Unanswered::new(self);
+                let _unanswered = PendingResponseGuard::new(self);
                 let response = consensus.append_entries(append).await.map_err(refusal)?;
-                self.hear(request.from, &response, is_heartbeat, last);
+                self.record_leader_message(request.from, &response, is_heartbeat, last);
                 Ok(Response::Append(response))
             }
             RequestBody::Vote(vote) => Ok(Response::Vote(self.vote(request.from, vote).await?)),
@@ -107,7 +107,7 @@ impl Server {
                     reason: response.err().map_or_else(String::new, |e| e.to_string()),
                 })
             }
-            RequestBody::Snapshot(piece) => self.receive_chunk(request.from, piece).await,
+            RequestBody::Snapshot(chunk) => self.receive_chunk(request.from, chunk).await,
             RequestBody::Probe => Ok(Response::Probe {
                 flush: self.timing.flush_time(),
             }),
@@ -121,7 +121,7 @@ impl Server {
     }
 
     /// Records the outcome of a leader's append request, which ended at `last`.
-    fn hear(
+    fn record_leader_message(
         &self,
         from: MemberId,
         response: &AppendEntriesResponse<TypeConfig>,
@@ -131,9 +131,9 @@ impl Server {
         let mut contact = self.contact();
         let now = clock::now();
         if matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            return contact.refuses(from, now);
+            return contact.on_message_rejected(from, now);
         }
-        contact.follows(from, now);
+        contact.on_message_accepted(from, now);
         if !response.is_conflict() {
             if contact.lost.take_if(|lost| last >= Some(*lost)).is_some() {
                 tracing::info!("this member has recovered the entries that its disk had lost");
@@ -171,7 +171,7 @@ impl Server {
             if !is_wanted && !contact.is_silent_since(asked) {
                 return Err(Refusal::NotNow);
             }
-            contact.yields(from > self.id, clock::now() + self.timing.current().lease);
+            contact.yield_to_candidate(from > self.id, clock::now() + self.timing.current().lease);
         }
         Ok(response)
     }
@@ -189,10 +189,10 @@ impl Server {
         response.vote_granted = last >= response.last_log_id;
         let mut contact = self.contact();
         if response.vote_granted {
-            contact.yields(from > self.id, clock::now() + self.timing.current().lease);
+            contact.yield_to_candidate(from > self.id, clock::now() + self.timing.current().lease);
         } else {
-            contact.calls();
-            self.called.notify_one();
+            contact.request_campaign();
+            self.campaign_requested.notify_one();
         }
         Ok(response)
     }
@@ -200,12 +200,13 @@ impl Server {
     fn check_may_vote(&self, request: &VoteRequest<TypeConfig>) -> Result<(), Refusal> {
         let contact = self.contact();
         let now = clock::now();
-        if now < self.votes_from || request.last_log_id < contact.lost {
+        if now < self.no_votes_before || request.last_log_id < contact.lost {
             return Err(Refusal::NotNow);
         }
         // If this member is the leader, its own lease must have expired too.
-        let is_over = contact.is_over(now, &self.timing.current()) && !self.leads(&contact, now);
-        if is_over || request.leadership_transfer {
+        let is_lease_expired = contact.is_lease_expired(now, &self.timing.current())
+            && !self.is_active_leader(&contact, now);
+        if is_lease_expired || request.leadership_transfer {
             Ok(())
         } else {
             Err(Refusal::NotNow)
@@ -214,7 +215,7 @@ impl Server {
 
     /// Returns whether this member is the leader and either has a recent quorum acknowledgement or
     /// was only just elected.
-    fn leads(&self, contact: &LeaderContact, now: Instant) -> bool {
+    fn is_active_leader(&self, contact: &LeaderContact, now: Instant) -> bool {
         let timing = self.timing.current();
         let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
@@ -222,7 +223,7 @@ impl Server {
         metrics.state == ServerState::Leader
             && match answered {
                 Some(at) => at.elapsed() < timing.lease,
-                None => contact.may_be_new(now, &timing),
+                None => contact.may_be_newly_elected(now, &timing),
             }
     }
 
@@ -234,15 +235,15 @@ impl Server {
     async fn receive_chunk(
         &self,
         from: MemberId,
-        piece: SnapshotChunk,
+        chunk: SnapshotChunk,
     ) -> Result<Response, Refusal> {
-        let vote = piece.vote;
+        let vote = chunk.vote;
         let incoming = self.incoming.clone();
         let snapshots = self.snapshots.clone();
         let complete = blocking(move || {
             let mut incoming = incoming.lock().expect("lock poisoned");
-            let next = receive(&mut incoming, &snapshots, from, &piece)?;
-            match incoming.take_if(|_| next >= piece.total) {
+            let next = receive(&mut incoming, &snapshots, from, &chunk)?;
+            match incoming.take_if(|_| next >= chunk.total) {
                 Some(complete) => snapshots.received(complete.file).map(Ok),
                 None => Ok(Err(next)),
             }
@@ -256,7 +257,7 @@ impl Server {
         if !self.contact().on_leader_message(from, clock::now()) {
             return Err(Refusal::NotNow);
         }
-        let _unanswered = Unanswered::new(self);
+        let _unanswered = PendingResponseGuard::new(self);
         let response = self
             .consensus
             .install_full_snapshot(vote, openraft::Snapshot { meta, snapshot })
@@ -276,24 +277,24 @@ fn receive(
     incoming: &mut Option<Incoming>,
     snapshots: &SnapshotStore,
     from: MemberId,
-    piece: &SnapshotChunk,
+    chunk: &SnapshotChunk,
 ) -> io::Result<u64> {
-    if piece.offset == 0 {
+    if chunk.offset == 0 {
         *incoming = Some(Incoming {
             from,
-            transfer: piece.transfer,
+            transfer: chunk.transfer,
             file: snapshots.receive()?,
             bytes: 0,
         });
     }
     let expected = incoming.as_mut().filter(|incoming| {
-        (incoming.from, incoming.transfer, incoming.bytes) == (from, piece.transfer, piece.offset)
+        (incoming.from, incoming.transfer, incoming.bytes) == (from, chunk.transfer, chunk.offset)
     });
     let Some(incoming) = expected else {
         return Err(io::Error::other("snapshot chunk is out of order"));
     };
-    incoming.file.append(&piece.bytes)?;
-    incoming.bytes += piece.bytes.len() as u64;
+    incoming.file.append(&chunk.bytes)?;
+    incoming.bytes += chunk.bytes.len() as u64;
     Ok(incoming.bytes)
 }
 

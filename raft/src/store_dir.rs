@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn another_format_is_refused_by_name() {
+    fn unknown_format_is_rejected_and_reported() {
         let dir = tempfile::tempdir().unwrap();
         drop(open(dir.path(), 7, false).unwrap());
         fs::write(dir.path().join("FORMAT"), "format 3\nmember 7\n").unwrap();

@@ -13,7 +13,7 @@ use crate::sim::steps;
 const NICE: i32 = -10;
 
 /// Nice value of the helper threads that encode snapshots and do file I/O.
-const ORDINARY: i32 = 0;
+const DEFAULT_NICE: i32 = 0;
 
 /// A background worker that runs until it has no more work.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl Worker {
         F: Future<Output = ()> + 'static,
     {
         #[cfg(test)]
-        if steps::are_taken() {
+        if steps::is_simulating() {
             steps::spawn_in(steps::current(), name, work());
             return Ok(Self::Steps);
         }
@@ -77,7 +77,7 @@ pub(crate) fn spawn(
 /// Resets the priority of a thread that encodes snapshots or does file I/O. It inherits the raised
 /// priority of its parent, and would otherwise compete with heartbeats for the CPU.
 pub(crate) fn reset_priority() {
-    set_nice(ORDINARY);
+    set_nice(DEFAULT_NICE);
 }
 
 fn set_nice(nice: i32) {
@@ -92,7 +92,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
     #[cfg(test)]
-    if steps::are_taken() {
+    if steps::is_simulating() {
         return steps::blocking(work).await;
     }
     tokio::task::spawn_blocking(work)

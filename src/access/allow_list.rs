@@ -10,7 +10,7 @@ use crate::Denied;
 /// Checks each key of an object and collects the reasons for denial. `check` returns `None` for an
 /// unknown key, or else the verdict on its value. An unknown key is removed if it has a zero value
 /// (null, false, 0 or empty), and denied otherwise.
-pub(crate) fn keep_known(
+pub(crate) fn check_keys(
     object: &mut Map<String, Value>,
     prefix: &str,
     reasons: &mut Vec<String>,
@@ -18,8 +18,8 @@ pub(crate) fn keep_known(
 ) {
     object.retain(|key, value| match check(key, value) {
         Some(Ok(())) => true,
-        Some(Err(why)) => {
-            reasons.push(format!("{prefix}{key}: {why}"));
+        Some(Err(reason)) => {
+            reasons.push(format!("{prefix}{key}: {reason}"));
             true
         }
         None if is_trivial(value) => false,
@@ -30,8 +30,8 @@ pub(crate) fn keep_known(
     });
 }
 
-/// Applies `keep_known` to a nested object.
-pub(crate) fn within(
+/// Applies `check_keys` to a nested object.
+pub(crate) fn check_nested(
     value: &mut Value,
     check: impl FnMut(&str, &mut Value) -> Option<Verdict>,
 ) -> Verdict {
@@ -39,7 +39,7 @@ pub(crate) fn within(
         return unless_trivial(value, "expected an object");
     };
     let mut reasons = Vec::new();
-    keep_known(fields, "", &mut reasons, check);
+    check_keys(fields, "", &mut reasons, check);
     if reasons.is_empty() {
         Ok(())
     } else {
@@ -56,16 +56,16 @@ pub(crate) type Verdict = Result<(), String>;
 pub(crate) struct Reasons(Vec<String>);
 
 impl Reasons {
-    pub(crate) fn note(&mut self, place: &str, verdict: Verdict) {
-        if let Err(why) = verdict {
-            self.0.push(format!("{place}: {why}"));
+    pub(crate) fn note(&mut self, location: &str, verdict: Verdict) {
+        if let Err(reason) = verdict {
+            self.0.push(format!("{location}: {reason}"));
         }
     }
 
     /// Adds the reasons for a part of the spec.
     pub(crate) fn nest(&mut self, part: &str, reasons: Self) {
-        for why in reasons.0 {
-            self.note(part, Err(why));
+        for reason in reasons.0 {
+            self.note(part, Err(reason));
         }
     }
 
@@ -80,19 +80,19 @@ impl Reasons {
 }
 
 /// Denies anything but a zero value.
-pub(crate) fn unless_trivial(value: &Value, why: &str) -> Verdict {
+pub(crate) fn unless_trivial(value: &Value, reason: &str) -> Verdict {
     if is_trivial(value) {
         Ok(())
     } else {
-        Err(why.to_owned())
+        Err(reason.to_owned())
     }
 }
 
 /// Denies anything but a zero value or one of the `allowed` strings.
-pub(crate) fn one_of(value: &Value, allowed: &[&str], why: &str) -> Verdict {
+pub(crate) fn one_of(value: &Value, allowed: &[&str], reason: &str) -> Verdict {
     match value.as_str() {
         Some(text) if allowed.contains(&text) => Ok(()),
-        _ => unless_trivial(value, why),
+        _ => unless_trivial(value, reason),
     }
 }
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::volume_name::NamePattern;
 
-use crate::allow_list::{Verdict, texts, unless_trivial, within};
+use crate::allow_list::{Verdict, check_nested, texts, unless_trivial};
 use crate::host_config::{host_config, network};
 use crate::{Denied, Policy, mount, policy};
 
@@ -16,17 +16,17 @@ pub fn new_container(body: &mut Value, allowed: &[String]) -> Result<(), Denied>
 }
 
 /// Like [`Policy::existing_container`], given only the host paths that operators may mount.
-pub fn present_container(shown: &Value, allowed: &[String]) -> Result<(), Denied> {
-    policy::with_mounts(allowed, |policy| policy.existing_container(shown))
+pub fn present_container(inspected: &Value, allowed: &[String]) -> Result<(), Denied> {
+    policy::with_mounts(allowed, |policy| policy.existing_container(inspected))
 }
 
 impl Policy<'_> {
     /// Authorizes a new container and removes unknown keys from the body.
     pub fn new_container(&self, body: &mut Value) -> Result<(), Denied> {
-        denied(within(body, |key, value| {
+        denied(check_nested(body, |key, value| {
             Some(match key {
                 "HostConfig" => self.isolation(value),
-                "NetworkingConfig" => within(value, |key, value| match key {
+                "NetworkingConfig" => check_nested(value, |key, value| match key {
                     "EndpointsConfig" => Some(endpoints(value)),
                     _ => None,
                 }),
@@ -43,9 +43,9 @@ impl Policy<'_> {
 
     /// Checks whether an operator would be allowed to create an existing container, given the
     /// `HostConfig` that the engine reports for it.
-    pub fn existing_container(&self, shown: &Value) -> Result<(), Denied> {
-        denied(if shown.is_object() {
-            self.isolation(&mut shown.clone())
+    pub fn existing_container(&self, inspected: &Value) -> Result<(), Denied> {
+        denied(if inspected.is_object() {
+            self.isolation(&mut inspected.clone())
         } else {
             Err("its HostConfig is unknown".to_owned())
         })
@@ -88,7 +88,7 @@ pub fn process_list<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Result<
 
 /// Authorizes an exec and removes unknown keys from the body.
 pub fn exec(body: &mut Value) -> Result<(), Denied> {
-    denied(within(body, |key, value| {
+    denied(check_nested(body, |key, value| {
         Some(match key {
             "Privileged" => unless_trivial(value, "it grants root access to the node"),
             "AttachStderr" | "AttachStdin" | "AttachStdout" | "Cmd" | "ConsoleSize" | "Detach"
@@ -100,7 +100,7 @@ pub fn exec(body: &mut Value) -> Result<(), Denied> {
 
 /// Authorizes a new volume and removes unknown keys from the body.
 pub fn new_volume(body: &mut Value) -> Result<(), Denied> {
-    denied(within(body, |key, value| {
+    denied(check_nested(body, |key, value| {
         Some(match key {
             "Driver" => mount::driver(value),
             "DriverOpts" => mount::driver_options(value),
@@ -163,8 +163,8 @@ fn endpoints(value: &mut Value) -> Verdict {
     if let Some(networks) = value.as_object() {
         networks.keys().try_for_each(|name| network(name))?;
     }
-    within(value, |_, endpoint| {
-        Some(within(endpoint, |key, _| {
+    check_nested(value, |_, endpoint| {
+        Some(check_nested(endpoint, |key, _| {
             let is_known = matches!(
                 key,
                 "Aliases" | "DriverOpts" | "GwPriority" | "IPAMConfig" | "Links" | "MacAddress"
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ordinary_container_is_for_operators() {
+    fn operators_may_create_unprivileged_containers() {
         // As `docker run` sends it, and as an engine reports it.
         for ordinary in [
             json!({}),

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::allow_list::{Verdict, one_of, texts, unless_trivial, within};
+use crate::allow_list::{Verdict, check_nested, one_of, texts, unless_trivial};
 use crate::logging::{log_driver, log_options};
 use crate::{Policy, mount};
 
@@ -34,7 +34,7 @@ const MASKED: &[&str] = &["/proc/kcore", "/proc/keys", "/sys/firmware"];
 const READ_ONLY: &[&str] = &["/proc/bus", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
 pub(crate) fn host_config(value: &mut Value, policy: &Policy<'_>) -> Verdict {
-    within(value, |key, value| entry(key, value, policy))
+    check_nested(value, |key, value| entry(key, value, policy))
 }
 
 fn entry(key: &str, value: &mut Value, policy: &Policy<'_>) -> Option<Verdict> {
@@ -71,7 +71,7 @@ fn entry(key: &str, value: &mut Value, policy: &Policy<'_>) -> Option<Verdict> {
         }
         "MaskedPaths" => hides(value, MASKED),
         "ReadonlyPaths" => hides(value, READ_ONLY),
-        "LogConfig" => within(value, |key, value| match key {
+        "LogConfig" => check_nested(value, |key, value| match key {
             "Type" => Some(log_driver(value.as_str().unwrap_or_default())),
             "Config" => Some(log_options(value, policy.log_destinations)),
             _ => None,
@@ -187,7 +187,7 @@ pub(crate) fn gpus(request: &mut Value) -> Verdict {
     if !sets.is_some_and(|sets| !sets.is_empty() && sets.iter().all(is_of_gpus)) {
         return Err("it requests devices other than GPUs".to_owned());
     }
-    within(request, |key, value| {
+    check_nested(request, |key, value| {
         Some(match key {
             "Driver" => one_of(value, &["nvidia"], "it can expose any host device"),
             "Options" => unless_trivial(value, "it can expose any host device"),
@@ -197,10 +197,10 @@ pub(crate) fn gpus(request: &mut Value) -> Verdict {
     })
 }
 
-fn hides(value: &Value, usual: &[&str]) -> Verdict {
+fn hides(value: &Value, defaults: &[&str]) -> Verdict {
     let hidden = texts(value);
     let hides = |path: &&str| hidden.iter().any(|it| it == path);
-    if value.is_null() || usual.iter().all(hides) {
+    if value.is_null() || defaults.iter().all(hides) {
         Ok(())
     } else {
         Err("it exposes protected paths in the host's /proc and /sys".to_owned())

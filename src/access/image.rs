@@ -35,18 +35,18 @@ impl Policy<'_> {
     /// Authorizes loading an archive of images, which can contain any tag.
     pub fn load_images(&self) -> Result<(), Denied> {
         let is_unpinned = |used: &str| !used.contains('@') && !is_id(used);
-        let why = "could be replaced by the archive, because a service uses it without a digest";
-        self.image_users(is_unpinned, why)
+        let reason = "could be replaced by the archive, because a service uses it without a digest";
+        self.image_users(is_unpinned, reason)
     }
 
     /// Checks that the operator may act on every service with an image that `is_affected`.
-    fn image_users(&self, is_affected: impl Fn(&str) -> bool, why: &str) -> Result<(), Denied> {
+    fn image_users(&self, is_affected: impl Fn(&str) -> bool, reason: &str) -> Result<(), Denied> {
         self.state.services().try_for_each(|service| {
             let mut used = service.specs.values().flat_map(|spec| images(spec));
             match used.find(|used| is_affected(used)) {
                 Some(used) => self
                     .existing_service(service)
-                    .map_err(|it| it.about(format_args!("image {used} {why}"))),
+                    .map_err(|it| it.about(format_args!("image {used} {reason}"))),
                 None => Ok(()),
             }
         })

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::allow_list::{Verdict, one_of, unless_trivial, within};
+use crate::allow_list::{Verdict, check_nested, one_of, unless_trivial};
 
 const PROPAGATES: &str = "mounts would propagate between the container and the host";
 
@@ -10,7 +10,7 @@ const PROPAGATES: &str = "mounts would propagate between the container and the h
 /// operators may mount.
 pub(crate) fn mount(mount: &mut Value, allowed: &[String]) -> Verdict {
     let kind = mount["Type"].as_str().unwrap_or("volume").to_owned();
-    within(mount, |key, value| {
+    check_nested(mount, |key, value| {
         Some(match key {
             "Type" => one_of(
                 value,
@@ -19,8 +19,8 @@ pub(crate) fn mount(mount: &mut Value, allowed: &[String]) -> Verdict {
             ),
             "Source" => source(value.as_str().unwrap_or_default(), &kind, allowed),
             "Target" | "ReadOnly" | "Consistency" | "TmpfsOptions" | "ImageOptions" => Ok(()),
-            "BindOptions" => within(value, bind_option),
-            "VolumeOptions" => within(value, volume_option),
+            "BindOptions" => check_nested(value, bind_option),
+            "VolumeOptions" => check_nested(value, volume_option),
             _ => return None,
         })
     })
@@ -63,7 +63,7 @@ fn bind_option(key: &str, value: &mut Value) -> Option<Verdict> {
 fn volume_option(key: &str, value: &mut Value) -> Option<Verdict> {
     Some(match key {
         "NoCopy" | "Labels" | "Subpath" => Ok(()),
-        "DriverConfig" => within(value, |key, value| match key {
+        "DriverConfig" => check_nested(value, |key, value| match key {
             "Name" => Some(driver(value)),
             "Options" => Some(driver_options(value)),
             _ => None,

@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operator_renews_no_file_of_a_container_that_it_could_not_make() {
+    fn operator_cannot_renew_files_of_privileged_containers() {
         assert_eq!(renews([web(true, false), web(true, false)]), Ok(()));
         assert_eq!(renews([web(true, false), web(false, true)]), Ok(()));
         for specs in [

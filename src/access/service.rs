@@ -199,8 +199,8 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         container_options(options, reasons);
     }
     for other in containers {
-        let place = format!("container {}", other.name);
-        reasons.nest(&place, task_container(other, policy));
+        let location = format!("container {}", other.name);
+        reasons.nest(&location, task_container(other, policy));
     }
     reasons.note(
         "Devices",
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn ordinary_services_are_for_operators() {
+    fn operators_may_create_unprivileged_services() {
         for ordinary in [
             json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web:1",
                 "Mounts": [{"Type": "bind", "Source": "/mnt/shared", "Target": "/s"}, {"Source": "data", "Target": "/d"}],

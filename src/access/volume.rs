@@ -61,9 +61,9 @@ impl<'a> Policy<'a> {
     }
 
     /// Authorizes the use of a volume, given the result of inspecting it on an engine.
-    pub fn engine_volume(&self, shown: &Value) -> Result<(), Denied> {
-        let text = |key: &str| shown[key].as_str().unwrap_or_default();
-        let options = serde_json::from_value(shown["Options"].clone()).unwrap_or_default();
+    pub fn engine_volume(&self, inspected: &Value) -> Result<(), Denied> {
+        let text = |key: &str| inspected[key].as_str().unwrap_or_default();
+        let options = serde_json::from_value(inspected["Options"].clone()).unwrap_or_default();
         match host_path(text("Driver"), &options).filter(|path| !self.may_mount(path)) {
             Some(path) => Err(Denied::unless_admin(self.exposes(text("Name"), path))),
             None => Ok(()),

@@ -14,7 +14,7 @@ use crate::network_driver::{NetworkDriver, NetworkWants};
 /// Time between the stop signal and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
 /// Number of containers stopped concurrently.
-const AT_ONCE: usize = 16;
+const CONCURRENT_STOPS: usize = 16;
 
 /// Stops and removes all of the cluster's containers and networks on this host, and clears the data
 /// path.
@@ -37,7 +37,7 @@ pub async fn remove_everything(
                 result => result,
             }
         })
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(CONCURRENT_STOPS)
         .collect()
         .await;
     if let Err(error) = driver.fence(DesiredFence::default()).await {

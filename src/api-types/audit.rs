@@ -108,21 +108,22 @@ pub struct Operation {
 /// managers time out sooner.
 const MAX_IN_FLIGHT: Nanos = Nanos::from_secs(30);
 /// Tolerated clock skew between the managers and clients that generate operation IDs.
-const CLOCKS_DIFFER: Nanos = Nanos::from_secs(60);
+const MAX_CLOCK_SKEW: Nanos = Nanos::from_secs(60);
 
 /// Determines the outcome of a write from the audit log.
-pub fn operation(trail: &AuditLog, id: OperationId, now: Timestamp) -> Operation {
-    if let Some(entry) = trail.find(id) {
-        return decided(AuditRecord::from(&entry.record));
+pub fn operation(audit_log: &AuditLog, id: OperationId, now: Timestamp) -> Operation {
+    if let Some(entry) = audit_log.find(id) {
+        return finished_operation(AuditRecord::from(&entry.record));
     }
-    let made_at = id.made_at();
-    let forgotten = trail.forgotten();
-    let is_young = made_at.is_some_and(|at| now < at + MAX_IN_FLIGHT && at < now + CLOCKS_DIFFER);
+    let created_at = id.made_at();
+    let forgotten = audit_log.forgotten();
+    let is_recent =
+        created_at.is_some_and(|at| now < at + MAX_IN_FLIGHT && at < now + MAX_CLOCK_SKEW);
     let is_known = |forgotten: Timestamp| {
-        made_at.is_some_and(|at| at > forgotten + CLOCKS_DIFFER && at <= now)
+        created_at.is_some_and(|at| at > forgotten + MAX_CLOCK_SKEW && at <= now)
     };
     let (outcome, message) = match forgotten {
-        _ if is_young => (
+        _ if is_recent => (
             Outcome::Pending,
             format!(
                 "not applied yet; it can be in flight for up to {MAX_IN_FLIGHT} after it was sent"
@@ -136,7 +137,7 @@ pub fn operation(trail: &AuditLog, id: OperationId, now: Timestamp) -> Operation
             ),
         ),
         // An operation ID derived from the client's own idempotency key contains no timestamp.
-        _ if made_at.is_none() => (
+        _ if created_at.is_none() => (
             Outcome::NeverTaken,
             format!(
                 "never applied: nothing was changed (if it was sent in the last {MAX_IN_FLIGHT}, check again)"
@@ -154,7 +155,7 @@ pub fn operation(trail: &AuditLog, id: OperationId, now: Timestamp) -> Operation
     }
 }
 
-fn decided(record: AuditRecord) -> Operation {
+fn finished_operation(record: AuditRecord) -> Operation {
     let AuditRecord {
         action, name, at, ..
     } = &record;
@@ -162,9 +163,9 @@ fn decided(record: AuditRecord) -> Operation {
     let what = what.trim_end();
     let at = at.whole_seconds();
     let (outcome, message) = match &record.refused {
-        Some(why) => (
+        Some(reason) => (
             Outcome::Refused,
-            format!("refused: {what} at {at}: {why}; nothing was changed"),
+            format!("refused: {what} at {at}: {reason}; nothing was changed"),
         ),
         None => (Outcome::Done, format!("done: {what} at {at}")),
     };

@@ -95,7 +95,7 @@ mod tests {
         -----END CERTIFICATE-----\n";
 
     #[test]
-    fn issuer_and_key_are_what_an_engine_shows_of_the_same_root() {
+    fn issuer_and_key_match_docker_output() {
         let (issuer, key) = issuer_and_key(ROOT).unwrap();
         assert_eq!(STANDARD.encode(issuer), "MBMxETAPBgNVBAMTCHN3YXJtLWNh");
         assert_eq!(
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_the_one_that_is_written_there() {
+    fn expiry_is_read_from_the_certificate() {
         let end = expires_at(ROOT).unwrap();
         assert_eq!(end.to_string(), "2046-11-18T02:24:00Z");
         assert_eq!(expires_at(""), None);

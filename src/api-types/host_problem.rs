@@ -17,7 +17,7 @@ pub struct HostProblem {
 
 /// Returns one sentence for each of a node's problems. Returns none for a node that is down,
 /// because its report is out of date.
-pub(crate) fn remarks(node: &Node) -> Vec<String> {
+pub(crate) fn problem_messages(node: &Node) -> Vec<String> {
     if node.is_down() {
         return Vec::new();
     }
@@ -128,14 +128,14 @@ pub fn clock_skew(ahead: Nanos) -> HostProblem {
     const TENTH: i64 = 100_000_000;
     // Truncate to tenths of a second for readability.
     let length = Nanos(ahead.0.saturating_abs() / TENTH * TENTH);
-    let way = if ahead < Nanos::ZERO {
+    let direction = if ahead < Nanos::ZERO {
         "behind"
     } else {
         "ahead of"
     };
     HostProblem {
         kind: CLOCK_OFF,
-        what: format!("its clock is {length} {way} the leader's"),
+        what: format!("its clock is {length} {direction} the leader's"),
         next: "synchronize it, for example with chrony or systemd-timesyncd",
     }
 }

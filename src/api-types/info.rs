@@ -43,23 +43,23 @@ pub struct RemoteManager {
 }
 
 /// Builds the section from this node's local state. It needs no quorum.
-pub fn render(standing: &LocalNodeState, state: &State, consensus: &Consensus) -> SwarmInfo {
+pub fn render(node_state: &LocalNodeState, state: &State, consensus: &Consensus) -> SwarmInfo {
     let LocalNodeState::Member {
         node,
         addr,
         managers,
         ..
-    } = standing
+    } = node_state
     else {
         return SwarmInfo {
-            local_node_state: match standing {
+            local_node_state: match node_state {
                 LocalNodeState::Pending => "pending",
                 LocalNodeState::Locked => "locked",
                 LocalNodeState::Twin { .. } => "error",
                 _ => "inactive",
             }
             .to_owned(),
-            error: match standing {
+            error: match node_state {
                 LocalNodeState::Twin { of } => format!(
                     "This host is a clone of the node at {of}. Use \"swarmr leave\", then \"swarmr \
                      join\", to add it as a separate node."
@@ -73,7 +73,7 @@ pub fn render(standing: &LocalNodeState, state: &State, consensus: &Consensus) -
         node_id: node.to_string(),
         node_addr: host_of(addr).to_owned(),
         local_node_state: "active".to_owned(),
-        control_available: standing.is_manager(),
+        control_available: node_state.is_manager(),
         remote_managers: Some(
             managers
                 .iter()
@@ -85,7 +85,7 @@ pub fn render(standing: &LocalNodeState, state: &State, consensus: &Consensus) -
         ),
         ..SwarmInfo::default()
     };
-    if standing.is_manager() {
+    if node_state.is_manager() {
         info.nodes = state.nodes().count() as u64;
         info.managers = state.nodes().filter(|node| node.is_manager()).count() as u64;
         info.cluster = state.cluster().map(|cluster| cluster::render(cluster));

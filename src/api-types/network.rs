@@ -217,17 +217,17 @@ pub fn render(network: &swarmr_state::Network) -> Network {
     }
 }
 
-/// Converts a network to the form that `inspect` shows on node `here`. It includes the containers
+/// Converts a network to the form that `inspect` shows on node `local_node`. It includes the containers
 /// on that node, the nodes on the network and, if `verbose`, the services with their virtual IPs
 /// and tasks.
 pub fn render_whole(
     network: &swarmr_state::Network,
     state: &State,
-    here: Option<NodeId>,
+    local_node: Option<NodeId>,
     verbose: bool,
 ) -> Network {
     Network {
-        containers: Some(containers(network, state, here)),
+        containers: Some(containers(network, state, local_node)),
         peers: Some(peers(network, state)),
         services: verbose.then(|| services(network, state)),
         ..render(network)
@@ -383,18 +383,19 @@ pub(crate) fn ipam_configs(network: &swarmr_state::Network) -> Vec<IpamConfig> {
 
 /// Returns a task's addresses on a network in CIDR notation, with the IPv4 address first.
 pub(crate) fn addresses(network: &swarmr_state::Network, address: Ipv4Addr) -> Vec<String> {
-    let twin = network.twin(address).zip(network.subnet6);
-    let twin = twin.map(|(twin, subnet)| format!("{twin}/{}", subnet.prefix()));
+    let ipv6 = network.twin(address).zip(network.subnet6);
+    let ipv6 = ipv6.map(|(ipv6, subnet)| format!("{ipv6}/{}", subnet.prefix()));
     let address = format!("{address}/{}", network.subnet.prefix());
-    std::iter::once(address).chain(twin).collect()
+    std::iter::once(address).chain(ipv6).collect()
 }
 
 fn containers(
     network: &swarmr_state::Network,
     state: &State,
-    here: Option<NodeId>,
+    local_node: Option<NodeId>,
 ) -> BTreeMap<String, EndpointResource> {
-    here.into_iter()
+    local_node
+        .into_iter()
         .flat_map(|node| state.tasks_on(node))
         .filter(|task| !task.has_ended())
         .filter_map(|task| {

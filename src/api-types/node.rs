@@ -15,7 +15,7 @@ use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{TaskState, Waiting};
 
 use crate::cluster::TlsInfo;
-use crate::host_problem::remarks;
+use crate::host_problem::problem_messages;
 use crate::trust::Roots;
 use crate::{Meta, host_of};
 
@@ -262,7 +262,7 @@ pub fn render(
             addr: host_of(&node.addr).to_owned(),
         },
         manager_status: node.member.map(|_| manager_status(node, consensus)),
-        swarmr: beyond(node, state),
+        swarmr: extension(node, state),
     }
 }
 
@@ -284,12 +284,12 @@ pub fn conditions(node: &swarmr_state::Node) -> impl Iterator<Item = Impairment>
 /// Joins the managers' reason for the node's state with the host problems that the node reports.
 fn message(node: &swarmr_state::Node) -> String {
     let text = Some(node.reason().to_owned()).filter(|it| !it.is_empty());
-    let all: Vec<String> = text.into_iter().chain(remarks(node)).collect();
+    let all: Vec<String> = text.into_iter().chain(problem_messages(node)).collect();
     all.join("; ")
 }
 
-fn beyond(node: &swarmr_state::Node, state: &State) -> Option<NodeExtension> {
-    let beyond = NodeExtension {
+fn extension(node: &swarmr_state::Node, state: &State) -> Option<NodeExtension> {
+    let extension = NodeExtension {
         drain: node.is_drained().then(|| drain(node, state)),
         certificate: node
             .description
@@ -308,7 +308,7 @@ fn beyond(node: &swarmr_state::Node, state: &State) -> Option<NodeExtension> {
         taints: node.spec.taints().map(|it| it.to_string()).collect(),
         conditions: conditions(node).map(|it| it.name().to_owned()).collect(),
     };
-    (beyond != NodeExtension::default()).then_some(beyond)
+    (extension != NodeExtension::default()).then_some(extension)
 }
 
 fn drain(node: &swarmr_state::Node, state: &State) -> Drain {

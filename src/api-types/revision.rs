@@ -35,7 +35,7 @@ pub struct Revision {
 /// Returns all retained revisions, newest first.
 pub fn list(service: &swarmr_state::Service) -> Vec<Revision> {
     let mut revisions: Vec<Revision> = (0..service.revisions.len())
-        .filter_map(|place| render(service, place))
+        .filter_map(|index| render(service, index))
         .collect();
     revisions.reverse();
     revisions
@@ -43,20 +43,20 @@ pub fn list(service: &swarmr_state::Service) -> Vec<Revision> {
 
 /// Returns a revision with its spec, or `None` if it is not retained.
 pub fn one(service: &swarmr_state::Service, number: u64) -> Option<Revision> {
-    let place = service
+    let index = service
         .revisions
         .iter()
         .position(|revision| revision.number == number)?;
-    let spec = service.revisions.get(place)?.spec.clone();
+    let spec = service.revisions.get(index)?.spec.clone();
     Some(Revision {
         spec: Some(spec),
-        ..render(service, place)?
+        ..render(service, index)?
     })
 }
 
-fn render(service: &swarmr_state::Service, place: usize) -> Option<Revision> {
-    let revision = service.revisions.get(place)?;
-    let previous = place
+fn render(service: &swarmr_state::Service, index: usize) -> Option<Revision> {
+    let revision = service.revisions.get(index)?;
+    let previous = index
         .checked_sub(1)
         .and_then(|at| service.revisions.get(at));
     Some(Revision {

@@ -234,13 +234,13 @@ pub fn status(service: &swarmr_state::Service, state: &State) -> ServiceStatus {
     let mut counts = ServiceStatus::default();
     for task in state.tasks_of(service.id) {
         let wanted = task.desired == DesiredState::Running;
-        let node_answers = state.is_on_live_node(task);
-        counts.running_tasks += u64::from(task.is_serving() && node_answers);
-        counts.desired_tasks += u64::from(wanted && (task.node.is_none() || node_answers));
+        let is_node_live = state.is_on_live_node(task);
+        counts.running_tasks += u64::from(task.is_serving() && is_node_live);
+        counts.desired_tasks += u64::from(wanted && (task.node.is_none() || is_node_live));
         let backs_off = matches!(task.waiting.as_deref(), Some(Waiting::CrashLoop(_)))
-            || (node_answers && task_detail::crash_looping(task).next().is_some());
+            || (is_node_live && task_detail::crash_looping(task).next().is_some());
         counts.crash_looping += u64::from(backs_off);
-        let runs = wanted && node_answers && task.status.state == TaskState::Running;
+        let runs = wanted && is_node_live && task.status.state == TaskState::Running;
         counts.not_ready += u64::from(runs && !task.is_ready() && !backs_off);
     }
     let completed = final_tasks(service, state).filter(|it| it.status.state == TaskState::Complete);

@@ -12,10 +12,10 @@ pub fn segments(path: &str) -> Vec<String> {
 pub fn decode(text: &str, in_query: bool) -> String {
     let bytes = text.as_bytes();
     let mut decoded = Vec::with_capacity(bytes.len());
-    let mut place = 0;
-    while let Some(&byte) = bytes.get(place) {
+    let mut index = 0;
+    while let Some(&byte) = bytes.get(index) {
         let escaped = (byte == b'%')
-            .then(|| bytes.get(place + 1..place + 3))
+            .then(|| bytes.get(index + 1..index + 3))
             .flatten()
             // `from_str_radix` would accept a sign.
             .filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))
@@ -24,11 +24,11 @@ pub fn decode(text: &str, in_query: bool) -> String {
         match escaped {
             Some(value) => {
                 decoded.push(value);
-                place += 3;
+                index += 3;
             }
             None => {
                 decoded.push(if byte == b'+' && in_query { b' ' } else { byte });
-                place += 1;
+                index += 1;
             }
         }
     }

@@ -41,7 +41,7 @@ use crate::commands::uninstall::UninstallArgs;
 use crate::commands::user::UserCommand;
 use crate::commands::volume::VolumeCommand;
 use crate::commands::webhook::WebhookCommand;
-use crate::connect::global::Global;
+use crate::connect::options::Global;
 use crate::connect::options::{DaemonFlags, DataplaneFlags};
 use crate::host::check::CheckArgs;
 use crate::output::failure::EXIT_CODES;

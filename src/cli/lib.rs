@@ -35,7 +35,7 @@ use self::connect::{endpoint, options};
 use self::host::check;
 use args::{Cli, Command};
 use connect::context::Context;
-use connect::global::{self, Global};
+use connect::options::Global;
 use connect::scope::Scope;
 use output::failure::{Exit, Failure};
 use output::{SafeText, escape_controls};
@@ -108,7 +108,8 @@ fn parse_from(arguments: &[OsString]) -> Result<Cli, clap::Error> {
         .try_get_matches_from_mut(arguments)
         .map_err(|error| help::suggest_add_flag(error, arguments))?;
     // SWARMR_NAMESPACE applies only where it has a meaning, so that it can stay set.
-    let names_namespace = matches.value_source(global::NAMESPACE) == Some(ValueSource::CommandLine);
+    let names_namespace =
+        matches.value_source(options::NAMESPACE) == Some(ValueSource::CommandLine);
     let cli =
         Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
     let problem = match cli.global.namespace.as_deref().filter(|_| names_namespace) {

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{Result, Write as _};
-use std::path::Path;
 
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
 use test_support::golden_file;

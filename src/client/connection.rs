@@ -40,7 +40,7 @@ pub(crate) enum Transport {
 pub(crate) struct Manager {
     host: String,
     port: u16,
-    visitor: TlsClient,
+    tls_client: TlsClient,
 }
 
 impl Client {
@@ -52,11 +52,11 @@ impl Client {
         identity: &Identity,
         request_id: &str,
     ) -> Result<Self, String> {
-        let visitor = TlsClient::from_pem(&identity.ca, &identity.certificate, &identity.key);
+        let tls_client = TlsClient::from_pem(&identity.ca, &identity.certificate, &identity.key);
         let manager = Manager {
             host: host.to_owned(),
             port,
-            visitor: visitor.map_err(|error| error.to_string())?,
+            tls_client: tls_client.map_err(|error| error.to_string())?,
         };
         let address = format!("tcp://{host}:{port}");
         Ok(Self {
@@ -85,8 +85,8 @@ impl Client {
             Transport::InProcess(connector) => return Ok(connector.open()),
             Transport::Manager(manager) => manager,
         };
-        let called = manager.visitor.call(&manager.host, manager.port).await;
-        let stream = called.map_err(|source| ClientError::Broken {
+        let connected = manager.tls_client.call(&manager.host, manager.port).await;
+        let stream = connected.map_err(|source| ClientError::Broken {
             socket: self.socket.clone(),
             may_have_happened: false,
             source,

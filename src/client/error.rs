@@ -91,7 +91,7 @@ pub(crate) fn decode<T: DeserializeOwned>(request: &str, body: &[u8]) -> Result<
 }
 
 /// Builds the error for a failure status, from Docker's `{"message": …}` or else the raw body.
-pub(crate) fn refusal(status: StatusCode, body: &[u8]) -> ClientError {
+pub(crate) fn error_from_response(status: StatusCode, body: &[u8]) -> ClientError {
     let error = serde_json::from_slice(body).unwrap_or_else(|_| ErrorBody {
         message: String::from_utf8_lossy(body).trim().to_owned(),
         ..ErrorBody::default()
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn rejection_keeps_its_message() {
         let status = StatusCode::NOT_FOUND;
-        let message = |body: &[u8]| refusal(status, body).to_string();
+        let message = |body: &[u8]| error_from_response(status, body).to_string();
         assert_eq!(
             message(br#"{"message":"service x not found"}"#),
             "service x not found"
@@ -125,7 +125,7 @@ mod tests {
             message(b""),
             "the daemon returned 404 Not Found without an error message"
         );
-        let coded = refusal(status, br#"{"message":"m","code":"no-quorum"}"#);
+        let coded = error_from_response(status, br#"{"message":"m","code":"no-quorum"}"#);
         assert!(matches!(
             coded,
             ClientError::Refused {

@@ -9,7 +9,7 @@ use hyper::{Method, Request, Response};
 use swarmr_api_types::{IDEMPOTENCY_KEY, STALE_HEADER};
 use swarmr_io::http1;
 
-use crate::error::refusal;
+use crate::error::error_from_response;
 use crate::{Client, ClientError, REQUEST_ID_HEADER, Streamed, write};
 
 type RequestBody = UnsyncBoxBody<Bytes, std::io::Error>;
@@ -188,6 +188,6 @@ impl Client {
         if status.is_success() {
             return Ok(body.into());
         }
-        Err(refusal(status, &body))
+        Err(error_from_response(status, &body))
     }
 }

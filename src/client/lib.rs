@@ -37,7 +37,7 @@ pub use self::connection::Connector;
 pub use self::connection::Identity;
 use self::connection::Transport;
 pub use self::error::ClientError;
-use self::error::{decode, refusal};
+use self::error::{decode, error_from_response};
 use self::exchange::Content;
 use self::stale::Stale;
 pub use self::streamed::Streamed;
@@ -258,7 +258,7 @@ impl Client {
         let response = self.within_deadline(false, sent).await?;
         match response.status() {
             status if status.is_success() => Ok(response.headers().clone()),
-            status => Err(refusal(status, &[])),
+            status => Err(error_from_response(status, &[])),
         }
     }
 
@@ -281,7 +281,7 @@ impl Client {
             if response.status() != StatusCode::SWITCHING_PROTOCOLS {
                 let status = response.status();
                 self.collect(true, response).await?;
-                return Err(refusal(
+                return Err(error_from_response(
                     status,
                     b"the server did not upgrade the connection",
                 ));

@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_lines_cannot_come_to_more_than_a_machine_has() {
+    fn expansion_size_is_limited() {
         let mut text = "A0=0123456789\n".to_owned();
         for line in 1..100 {
             text.push_str(&format!(

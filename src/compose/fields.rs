@@ -54,7 +54,7 @@ impl<'a> Fields<'a> {
         self.findings.warn(self.place(), &self.at, message);
     }
 
-    fn wrong(&self, key: &str, node: &Node, allowed: impl Display) {
+    fn invalid_value(&self, key: &str, node: &Node, allowed: impl Display) {
         let message = format!("expected {allowed}, got {}", node.kind());
         self.findings
             .error(&node.place, &path(&self.at, key), message);
@@ -76,7 +76,7 @@ impl<'a> Fields<'a> {
         if let Value::Text { text, .. } = node.value {
             return Some(text);
         }
-        self.wrong(key, &node, "a string");
+        self.invalid_value(key, &node, "a string");
         None
     }
 
@@ -88,7 +88,7 @@ impl<'a> Fields<'a> {
     ) -> Option<T> {
         let node = self.take(key)?;
         let Some(text) = node.as_text() else {
-            self.wrong(key, &node, "a single value");
+            self.invalid_value(key, &node, "a single value");
             return None;
         };
         match parse(text) {
@@ -102,9 +102,9 @@ impl<'a> Fields<'a> {
         }
     }
 
-    pub(crate) fn truth(&mut self, key: &'static str) -> Option<bool> {
+    pub(crate) fn boolean(&mut self, key: &'static str) -> Option<bool> {
         self.parsed(key, |text| {
-            truth(text).ok_or_else(|| format!("expected true or false, got {text:?}"))
+            boolean(text).ok_or_else(|| format!("expected true or false, got {text:?}"))
         })
     }
 
@@ -155,7 +155,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Consumes a list of strings.
-    pub(crate) fn texts(&mut self, key: &'static str) -> Vec<String> {
+    pub(crate) fn strings(&mut self, key: &'static str) -> Vec<String> {
         self.parsed_each(key, |text| Ok::<_, String>(text.to_owned()))
     }
 
@@ -168,7 +168,7 @@ impl<'a> Fields<'a> {
         let mut all = Vec::new();
         for item in self.list(key) {
             let Some(text) = item.as_text() else {
-                self.wrong(key, &item, "a string");
+                self.invalid_value(key, &item, "a string");
                 continue;
             };
             match parse(text) {
@@ -192,7 +192,7 @@ impl<'a> Fields<'a> {
                 ..
             }) => items,
             Some(node) => {
-                self.wrong(key, &node, "a list");
+                self.invalid_value(key, &node, "a list");
                 Vec::new()
             }
         }
@@ -214,7 +214,7 @@ impl<'a> Fields<'a> {
             return Vec::new();
         };
         let Value::Map(entries) = node.value else {
-            self.wrong(key, &node, "a map");
+            self.invalid_value(key, &node, "a map");
             return Vec::new();
         };
         let inner = entries.into_iter().map(|entry| {
@@ -273,7 +273,7 @@ impl<'a> Fields<'a> {
             return Vec::new();
         };
         let Value::Map(entries) = node.value else {
-            self.wrong(key, &node, "a map, or a list of NAME=VALUE");
+            self.invalid_value(key, &node, "a map, or a list of NAME=VALUE");
             return Vec::new();
         };
         let mut pairs = Vec::new();
@@ -281,7 +281,7 @@ impl<'a> Fields<'a> {
             match entry.node.value {
                 Value::Null => pairs.push((entry.key, None)),
                 Value::Text { text, .. } => pairs.push((entry.key, Some(text))),
-                _ => self.wrong(&path(key, &entry.key), &entry.node, "a string"),
+                _ => self.invalid_value(&path(key, &entry.key), &entry.node, "a string"),
             }
         }
         pairs
@@ -341,7 +341,7 @@ impl<'a> Fields<'a> {
 }
 
 /// Parses a YAML 1.1 boolean. Compose also accepts these words in quotes.
-pub(crate) fn truth(text: &str) -> Option<bool> {
+pub(crate) fn boolean(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "y" | "on" => Some(true),
         "false" | "no" | "n" | "off" => Some(false),
@@ -397,7 +397,7 @@ mod tests {
         .unwrap();
         let mut fields = Fields::new(node, "services.web", &findings);
         assert_eq!(fields.text("image").as_deref(), Some("a"));
-        assert_eq!(fields.truth("tty"), None);
+        assert_eq!(fields.boolean("tty"), None);
         fields.end();
         let messages: Vec<String> = findings
             .into_sorted()
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn slips_are_near() {
+    fn typos_have_a_small_edit_distance() {
         assert_eq!(distance("enviroment", "environment"), 1);
         assert_eq!(distance("ports", "prots"), 2);
         assert_eq!(distance("", "ab"), 2);

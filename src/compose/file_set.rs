@@ -24,14 +24,14 @@ pub type Files = BTreeMap<String, Content>;
 #[derive(Debug)]
 pub(crate) struct FileSet<'a> {
     files: &'a Files,
-    wanted: RefCell<BTreeSet<String>>,
+    pending_reads: RefCell<BTreeSet<String>>,
 }
 
 impl<'a> FileSet<'a> {
     pub(crate) const fn new(files: &'a Files) -> Self {
         Self {
             files,
-            wanted: RefCell::new(BTreeSet::new()),
+            pending_reads: RefCell::new(BTreeSet::new()),
         }
     }
 
@@ -62,7 +62,7 @@ impl<'a> FileSet<'a> {
     ) -> Option<&'a [u8]> {
         match self.files.get(path) {
             None => {
-                self.wanted.borrow_mut().insert(path.to_owned());
+                self.pending_reads.borrow_mut().insert(path.to_owned());
                 None
             }
             Some(Content::Bytes(bytes)) => Some(bytes),
@@ -74,12 +74,12 @@ impl<'a> FileSet<'a> {
         }
     }
 
-    pub(crate) fn wants_more(&self) -> bool {
-        !self.wanted.borrow().is_empty()
+    pub(crate) fn has_pending_reads(&self) -> bool {
+        !self.pending_reads.borrow().is_empty()
     }
 
     /// Returns the paths that the caller must still read.
-    pub(crate) fn into_wanted(self) -> BTreeSet<String> {
-        self.wanted.into_inner()
+    pub(crate) fn into_pending_reads(self) -> BTreeSet<String> {
+        self.pending_reads.into_inner()
     }
 }

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_list_of_keys_is_cut_in_a_line_and_whole_beside_it() {
+    fn long_key_list_is_truncated_only_in_the_message() {
         let place = Place {
             file: "f".into(),
             line: 1,

@@ -65,7 +65,7 @@ pub fn compose(request: &Request, files: &Files) -> Outcome<String> {
 pub fn convert(request: &Request, files: &Files) -> Outcome<Stack> {
     finish(files, |file_set, findings| {
         let project = load::load(request, file_set, findings);
-        if file_set.wants_more() {
+        if file_set.has_pending_reads() {
             return Stack::default();
         }
         convert::convert(&request.name, project, file_set, findings)
@@ -98,13 +98,13 @@ pub fn stack_name(text: &str) -> Result<String, String> {
 fn finish<T>(files: &Files, make: impl FnOnce(&FileSet<'_>, &Findings) -> T) -> Outcome<T> {
     let file_set = FileSet::new(files);
     let findings = Findings::default();
-    let made = make(&file_set, &findings);
-    let wanted = file_set.into_wanted();
-    if !wanted.is_empty() {
-        return Outcome::Wants(wanted);
+    let result = make(&file_set, &findings);
+    let pending_reads = file_set.into_pending_reads();
+    if !pending_reads.is_empty() {
+        return Outcome::Wants(pending_reads);
     }
     if findings.any_error() {
         return Outcome::Refused(findings.into_sorted());
     }
-    Outcome::Made(made, findings.into_sorted())
+    Outcome::Made(result, findings.into_sorted())
 }

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn maps_and_lists_grow_and_commands_are_replaced() {
+    fn maps_and_lists_are_merged_and_commands_are_replaced() {
         let under = "s:\n  command: [a, b]\n  dns: [x]\n  ports: [{target: 80, published: 1}]\n  e: {A: 1}\n";
         let over = "s:\n  command: [c]\n  dns: [y, x]\n  ports: [{target: 80, published: 1, mode: host}, \
                     {target: 81}]\n  e: {B: 2}\n  more:\n";
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_take_away_and_replace() {
+    fn reset_and_override_tags_remove_and_replace_values() {
         let under = "s:\n  ports: [a, b]\n  dns: [x]\n  user: me\n";
         let over =
             "s:\n  ports: !reset []\n  dns: !override [y]\n  user: !reset\n  tty: !reset null\n";
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn another_log_driver_has_other_options() {
+    fn changing_the_log_driver_drops_its_options() {
         let under = "s:\n  logging: {driver: a, options: {x: 1}}\n";
         let other = merged(under, "s:\n  logging: {driver: b}\n");
         assert_eq!(other, "s:\n  logging:\n    driver: b\n");

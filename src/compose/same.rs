@@ -25,9 +25,9 @@ pub fn filled(spec: &ServiceSpec) -> ServiceSpec {
         replicated.replicas.get_or_insert(1);
     }
     if let Mode::ReplicatedJob(job) = &mut spec.mode {
-        let most = job.max_concurrent();
+        let max_concurrent = job.max_concurrent();
         let total = job.total_completions();
-        job.max_concurrent = Some(most);
+        job.max_concurrent = Some(max_concurrent);
         job.total_completions = Some(total);
     }
     let endpoint = spec.endpoint_spec.get_or_insert_default();
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_spellings_of_both_clients_are_the_same() {
+    fn specs_from_docker_and_swarmr_compare_equal() {
         let written = |image: &str, source: &str, aliases: &[&str]| {
             spec(
                 json!({"TaskTemplate": {"Networks": [{"Target": "host", "Aliases": aliases}],

@@ -109,8 +109,8 @@ impl<'a> Lookup<'a> {
             Value::Text { text, quoted } => match self.expand(text) {
                 Ok(expanded) => {
                     expanded.warn_of_unset(&node.place, at, findings);
-                    let grown = expanded.text.len().saturating_sub(text.len());
-                    *budget = budget.saturating_sub(grown);
+                    let added_bytes = expanded.text.len().saturating_sub(text.len());
+                    *budget = budget.saturating_sub(added_bytes);
                     if *budget == 0 {
                         let message = "the files are too long after interpolation";
                         findings.error(&node.place, at, message);
@@ -188,14 +188,14 @@ impl<'a> Lookup<'a> {
     ) -> Result<String, String> {
         let name = name_of(inside);
         let rest = &inside[name.len()..];
-        let wrong = || {
+        let invalid = || {
             format!(
                 "invalid interpolation ${{{inside}}}: expected ${{NAME}}, or NAME followed by :-DEFAULT, \
                  -DEFAULT, :?MESSAGE, ?MESSAGE, :+OTHER or +OTHER"
             )
         };
         if name.is_empty() {
-            return Err(wrong());
+            return Err(invalid());
         }
         if level >= MAX_DEPTH {
             return Err(format!(
@@ -231,7 +231,7 @@ impl<'a> Lookup<'a> {
                     ))
                 }
             },
-            _ => Err(wrong()),
+            _ => Err(invalid()),
         }
     }
 }
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_is_understood() {
+    fn all_interpolation_forms_are_expanded() {
         for (text, expected) in [
             ("$X ${X} $$X $a_1.", "x x $X one."),
             ("${X:-d} ${X-d} ${NO:-d} ${NO-d}", "x x d d"),

@@ -12,11 +12,11 @@ use swarmr_state::State;
 use swarmr_state::assignment::{AssignedRoute, RouteBackend};
 
 /// Returns the routes in the order of their hosts and paths, without traffic. A route is listed,
-/// with all of its services, if `is_wanted` accepts one of them and the host. `now` is cluster time.
+/// with all of its services, if `is_selected` accepts one of them and the host. `now` is cluster time.
 pub fn list_routes(
     state: &State,
     now: Timestamp,
-    is_wanted: impl Fn(ServiceId, &str) -> bool,
+    is_selected: impl Fn(ServiceId, &str) -> bool,
 ) -> Vec<RouteInfo> {
     let Some(cluster) = state.cluster() else {
         return Vec::new();
@@ -27,7 +27,7 @@ pub fn list_routes(
         groups.entry(key).or_default().push(assigned);
     }
     let routes = groups.into_iter().filter_map(|((host, path), group)| {
-        let is_listed = group.iter().any(|it| is_wanted(it.service, &host));
+        let is_listed = group.iter().any(|it| is_selected(it.service, &host));
         // The services of a route agree on the options that matter here.
         let route = &group.first().filter(|_| is_listed)?.route;
         let source = route.certificate_source();

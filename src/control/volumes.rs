@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::request::RequestContext;
 
 /// How long a request waits for a node's new list of volumes to be replicated.
-const REPORTED_WITHIN: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Has the nodes delete their copies of a volume whose removal has been committed.
 pub async fn remove_copies(
@@ -70,5 +70,5 @@ pub fn refused(name: &str, problem: String) -> Rejected {
 pub async fn wait_for_report(api: &RequestContext, is_reported: impl Fn(&State) -> bool) {
     let mut states = api.control.watch_state();
     let reported = async { drop(states.wait_for(|state| is_reported(state)).await) };
-    let _ = timeout(REPORTED_WITHIN, reported).await;
+    let _ = timeout(REPORT_TIMEOUT, reported).await;
 }

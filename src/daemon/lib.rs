@@ -158,7 +158,7 @@ async fn serve(
     });
     daemon.resume().await.context("cannot rejoin the cluster")?;
     let stop = CancellationToken::new();
-    let aside = tokio::spawn(exit_on_panic(clone_detection::follow(
+    let clone_watcher = tokio::spawn(exit_on_panic(clone_detection::follow(
         daemon.clone(),
         stop.clone(),
     )));
@@ -180,7 +180,10 @@ async fn serve(
     tracing::info!("stopping");
     stop.cancel();
     // Clone detection may be stopping the node right now.
-    if tokio::time::timeout(STOP_DEADLINE, aside).await.is_err() {
+    if tokio::time::timeout(STOP_DEADLINE, clone_watcher)
+        .await
+        .is_err()
+    {
         tracing::warn!("timed out waiting for the cloned node to stop");
     }
     let node = daemon.node.send_replace(None);

@@ -39,12 +39,12 @@ pub fn filters(bytes: &[u8]) -> Option<()> {
 /// Decodes a body as every request type, and runs it through each authorization check.
 pub fn body(bytes: &[u8]) -> Option<()> {
     let value = lenient::parse(bytes).ok()?;
-    let judges: [Authorize; 3] = [
+    let authorizers: [Authorize; 3] = [
         swarmr_access::new_container,
         |body, _| swarmr_access::exec(body),
         |body, _| swarmr_access::new_volume(body),
     ];
-    for judge in judges {
+    for judge in authorizers {
         let mut judged = value.clone();
         // Authorization is idempotent: the sanitized body is allowed too.
         if judge(&mut judged, &[]).is_ok() {
@@ -64,12 +64,12 @@ pub fn body(bytes: &[u8]) -> Option<()> {
     network.iter().for_each(again_in_json);
     node.iter().for_each(again_in_json);
     config.iter().for_each(|(spec, _)| again_in_json(spec));
-    let is_taken = service.is_some()
+    let is_accepted = service.is_some()
         || cluster.is_some()
         || network.is_some()
         || node.is_some()
         || config.is_some()
         || secret.is_some()
         || user;
-    is_taken.then_some(())
+    is_accepted.then_some(())
 }

@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_unique_and_references_lead_somewhere() {
+    fn operation_ids_are_unique_and_references_resolve() {
         let document = document();
         let mut ids = BTreeSet::new();
         let paths = document["paths"].as_object().unwrap();

@@ -60,25 +60,25 @@ impl Drop for Handling {
 #[derive(Debug)]
 pub struct HalfCloseStream<S> {
     stream: S,
-    answering: InFlight,
+    in_flight: InFlight,
     /// Set while a write is blocked because the client has not read yet.
-    is_behind: bool,
+    is_write_blocked: bool,
     /// Timer that starts at the client's EOF.
-    patience: Option<Pin<Box<Sleep>>>,
+    eof_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> HalfCloseStream<S> {
-    pub const fn new(stream: S, answering: InFlight) -> Self {
+    pub const fn new(stream: S, in_flight: InFlight) -> Self {
         Self {
             stream,
-            answering,
-            is_behind: false,
-            patience: None,
+            in_flight,
+            is_write_blocked: false,
+            eof_timer: None,
         }
     }
 
-    fn note<T>(&mut self, written: Poll<T>) -> Poll<T> {
-        self.is_behind = written.is_pending();
+    fn track_write<T>(&mut self, written: Poll<T>) -> Poll<T> {
+        self.is_write_blocked = written.is_pending();
         written
     }
 }
@@ -95,12 +95,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for HalfCloseStream<S> {
         let has_ended = matches!(read, Poll::Ready(Ok(())))
             && buffer.filled().len() == before
             && buffer.remaining() > 0;
-        let waits = this.is_behind || this.answering.0.load(Ordering::Relaxed);
+        let waits = this.is_write_blocked || this.in_flight.0.load(Ordering::Relaxed);
         if !has_ended || !waits {
             return read;
         }
         let time_limit = this
-            .patience
+            .eof_timer
             .get_or_insert_with(|| Box::pin(sleep(WAIT_LIMIT)));
         // No other waker is needed, because this same task produces the response.
         time_limit.as_mut().poll(context).map(Ok)
@@ -114,7 +114,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for HalfCloseStream<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.note(written)
+        self.track_write(written)
     }
 
     fn poll_write_vectored(
@@ -123,7 +123,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for HalfCloseStream<S> {
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, pieces);
-        self.note(written)
+        self.track_write(written)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -185,9 +185,9 @@ impl InProcessClient {
     }
 
     /// Streams the complete logs as text.
-    pub async fn all_lines(&self, whose: &[LogSubject]) -> BoxStream<'static, Bytes> {
+    pub async fn all_lines(&self, subjects: &[LogSubject]) -> BoxStream<'static, Bytes> {
         let query = LogQuery {
-            whose: whose.to_vec(),
+            subjects: subjects.to_vec(),
             ..LogQuery::default()
         };
         self.all_lines_of(&query).await

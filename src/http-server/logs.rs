@@ -53,7 +53,7 @@ pub struct LogLine {
 /// A selection of log lines.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogQuery {
-    pub whose: Vec<LogSubject>,
+    pub subjects: Vec<LogSubject>,
     /// The services and stacks whose retained logs are read too. They may have been removed.
     pub names: Vec<String>,
     /// Only the tasks of this revision of their service.

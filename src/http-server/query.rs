@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn encoded_text_reads_back() {
+    fn percent_encoding_round_trips() {
         let text = "{\"name\":[\"a b/ü+%\"]}";
         let query = Query::parse(Some(&format!("x=1&filters={}", encode(text))));
         assert_eq!(query.get("filters"), Some(text));

@@ -29,18 +29,18 @@ pub struct Upload {
     body: Option<Incoming>,
     /// The channel that hands the body back. Cleared on the first read, after which the handler's
     /// own limits apply.
-    back: Option<oneshot::Sender<Incoming>>,
+    return_sender: Option<oneshot::Sender<Incoming>>,
     slot: Option<Slot>,
 }
 
 impl Upload {
     /// Returns the request for its handler, and the server's handle for an unread body.
     pub fn lend(request: Request<Incoming>) -> (Request<Self>, Unread) {
-        let (back, body) = oneshot::channel();
+        let (return_sender, body) = oneshot::channel();
         let is_withheld = request.headers().contains_key(EXPECT);
         let slot = request.extensions().get::<Slot>().cloned();
         let request = request.map(|body| Self {
-            back: (!body.is_end_stream()).then_some(back),
+            return_sender: (!body.is_end_stream()).then_some(return_sender),
             body: Some(body),
             slot: slot.clone(),
         });
@@ -63,7 +63,7 @@ impl Body for Upload {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        self.back = None;
+        self.return_sender = None;
         let frame = match &mut self.body {
             Some(body) => Pin::new(body).poll_frame(context),
             None => Poll::Ready(None),
@@ -85,9 +85,9 @@ impl Body for Upload {
 
 impl Drop for Upload {
     fn drop(&mut self) {
-        if let (Some(back), Some(body)) = (self.back.take(), self.body.take()) {
+        if let (Some(return_sender), Some(body)) = (self.return_sender.take(), self.body.take()) {
             // The receiver is gone if the response has already been sent.
-            let _ = back.send(body);
+            let _ = return_sender.send(body);
         }
     }
 }

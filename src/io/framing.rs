@@ -15,7 +15,7 @@ use tokio::time::timeout;
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// Timeout for a connected peer that makes no progress. It is long, because flushing a large volume
 /// takes minutes. The transport detects a dead peer within seconds.
-const STALL: Duration = Duration::from_secs(600);
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub async fn send(
     stream: &mut (impl AsyncWrite + Unpin),
@@ -23,7 +23,7 @@ pub async fn send(
 ) -> io::Result<()> {
     let bytes = codec::encode(message).map_err(io::Error::other)?;
     unless_stalled(async {
-        stream.write_u32(checked(bytes.len())? as u32).await?;
+        stream.write_u32(check_length(bytes.len())? as u32).await?;
         stream.write_all(&bytes).await?;
         stream.flush().await
     })
@@ -32,7 +32,7 @@ pub async fn send(
 
 pub async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
     let bytes = unless_stalled(async {
-        let mut bytes = vec![0; checked(stream.read_u32().await? as usize)?];
+        let mut bytes = vec![0; check_length(stream.read_u32().await? as usize)?];
         stream.read_exact(&mut bytes).await?;
         Ok(bytes)
     });
@@ -46,13 +46,16 @@ pub async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin))
 }
 
 pub async fn unless_stalled<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(STALL, work).await.unwrap_or_else(|_| {
-        let message = format!("the other side made no progress for {} s", STALL.as_secs());
+    timeout(STALL_TIMEOUT, work).await.unwrap_or_else(|_| {
+        let message = format!(
+            "the other side made no progress for {} s",
+            STALL_TIMEOUT.as_secs()
+        );
         Err(io::Error::new(io::ErrorKind::TimedOut, message))
     })
 }
 
-fn checked(length: usize) -> io::Result<usize> {
+fn check_length(length: usize) -> io::Result<usize> {
     if length <= MESSAGE_BYTES_MAX {
         Ok(length)
     } else {

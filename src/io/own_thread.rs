@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn work_that_blocks_does_not_hold_up_the_only_worker() {
+    async fn blocking_work_does_not_stall_a_single_worker_runtime() {
         let (unblock, blocked) = mpsc::channel();
         let (started, has_started) = oneshot::channel();
         let work = tokio::spawn(run(async move {

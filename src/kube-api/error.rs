@@ -83,7 +83,7 @@ pub(crate) fn invalid_option(kind: &str, error: &FieldError) -> Status {
 }
 
 /// Converts an error of the shared listener.
-pub(crate) fn of_listener(error: ApiError) -> Status {
+pub(crate) fn from_listener_error(error: ApiError) -> Status {
     let message = error.body.message;
     match error.status {
         StatusCode::PAYLOAD_TOO_LARGE => Status::new(413, "RequestEntityTooLarge", message),
@@ -93,7 +93,7 @@ pub(crate) fn of_listener(error: ApiError) -> Status {
     }
 }
 
-pub(crate) fn of_write(resource: &Resource, name: &str, error: WriteError) -> Status {
+pub(crate) fn from_write_error(resource: &Resource, name: &str, error: WriteError) -> Status {
     let why = error.to_string();
     match error {
         WriteError::Forbidden(_)

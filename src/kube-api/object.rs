@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_finalizer_takes_the_list_with_it() {
+    fn removing_the_last_finalizer_removes_the_list() {
         let mut object = json!({"metadata": {"finalizers": ["a", "b"]}});
         remove_finalizer(&mut object, "a");
         assert!(has_finalizer(&object, "b") && !has_finalizer(&object, "a"));

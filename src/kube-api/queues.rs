@@ -28,7 +28,7 @@ struct Streak {
 pub(crate) struct WriteQueues(Arc<Mutex<BTreeMap<DocumentKey, (Queue, usize)>>>);
 
 /// A writer's place in a queue, which it leaves when this is dropped.
-pub(crate) struct Turn {
+pub(crate) struct QueueGuard {
     queues: WriteQueues,
     key: DocumentKey,
     held: Option<OwnedMutexGuard<Streak>>,
@@ -41,7 +41,7 @@ impl WriteQueues {
         key: DocumentKey,
         deadline: Instant,
         is_shared: impl FnOnce() -> bool,
-    ) -> Option<Turn> {
+    ) -> Option<QueueGuard> {
         let queue = {
             let mut all = self.0.lock();
             let (queue, writers) = all.entry(key.clone()).or_insert_with(|| {
@@ -54,7 +54,7 @@ impl WriteQueues {
         };
         let queues = self.clone();
         let held = None;
-        let mut turn = Turn { queues, key, held };
+        let mut turn = QueueGuard { queues, key, held };
         let held = timeout_at(deadline, queue.lock_owned()).await.ok()?;
         let streak = turn.held.insert(held);
         if streak.writes == WRITES_PER_PAUSE {
@@ -69,7 +69,7 @@ impl WriteQueues {
     }
 }
 
-impl Drop for Turn {
+impl Drop for QueueGuard {
     fn drop(&mut self) {
         let mut all = self.queues.0.lock();
         match all.get_mut(&self.key) {
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_writer_waits_only_for_those_of_its_object_and_leaves_nothing_behind() {
+    async fn write_queues_are_per_object_and_removed_when_empty() {
         let queues = WriteQueues::default();
         let wait = |name| {
             let key = DocumentKey::new("configmaps", "default", name);

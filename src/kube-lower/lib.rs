@@ -32,7 +32,7 @@ use crate::network::{ingress, policy, service};
 use crate::workload::{autoscaler, budget, references, swarm, task};
 
 pub use bootstrap::{bootstrap, initial_objects};
-pub use network::load_balancer::pending;
+pub use network::service::pending;
 pub use workload::claims::{SCALED_WITH, missing_claims, outdated_claims, surplus_claims};
 pub use workload::job::expired_jobs;
 
@@ -80,8 +80,8 @@ pub fn write(
         Kind::Service => service::write(&mut lowering, object)?,
         Kind::NetworkPolicy => policy::write(&mut lowering, object)?,
         Kind::LimitRange => limit_range::written(&mut lowering),
-        Kind::ServiceAccount => references::account_written(&mut lowering)?,
-        Kind::PriorityClass => references::priority_class_written(&mut lowering)?,
+        Kind::ServiceAccount => references::on_account_write(&mut lowering)?,
+        Kind::PriorityClass => references::on_priority_class_write(&mut lowering)?,
         kind => match workload::kind_of(kind) {
             Some(kind) => workload::write(&mut lowering, kind, object)?,
             None => update_dependents(&mut lowering)?,

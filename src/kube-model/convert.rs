@@ -138,16 +138,19 @@ fn convert_metric(metric: &Value, side: &str, is_to_v1: bool) -> Value {
 
 /// Changes the case of the first letter of every key. The annotation with the behavior has Go's
 /// field names.
-fn with_initials(value: &Value, change: fn(&mut str)) -> Value {
+fn map_key_initials(value: &Value, change: fn(&mut str)) -> Value {
     match value {
-        Value::Array(items) => items.iter().map(|it| with_initials(it, change)).collect(),
+        Value::Array(items) => items
+            .iter()
+            .map(|it| map_key_initials(it, change))
+            .collect(),
         Value::Object(_) => entries(value)
             .map(|(key, value)| {
                 let mut key = key.clone();
                 if let Some(initial) = key.get_mut(..1) {
                     change(initial);
                 }
-                (key, with_initials(value, change))
+                (key, map_key_initials(value, change))
             })
             .collect(),
         _ => value.clone(),
@@ -193,7 +196,7 @@ fn autoscaler_to_v1(object: &mut Object) {
         ),
         (
             "behavior",
-            with_initials(&behavior, str::make_ascii_uppercase),
+            map_key_initials(&behavior, str::make_ascii_uppercase),
         ),
         ("conditions", take(object, "status", "conditions")),
     ];
@@ -231,7 +234,7 @@ fn autoscaler_to_v2(object: &mut Object) {
     let mut carried = json!({
         "spec": {
             "metrics": converted(&metrics, "target"),
-            "behavior": with_initials(&behavior, str::make_ascii_lowercase),
+            "behavior": map_key_initials(&behavior, str::make_ascii_lowercase),
         },
         "status": {"currentMetrics": converted(&measured, "current"), "conditions": conditions},
     });

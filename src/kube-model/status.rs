@@ -44,19 +44,19 @@ impl Status {
 
     pub fn not_found(resource: &Resource, name: &str) -> Self {
         let message = format!("{} {name:?} not found", plural(resource));
-        Self::new(404, "NotFound", message).about(resource, &resource.plural, name)
+        Self::new(404, "NotFound", message).with_details(resource, &resource.plural, name)
     }
 
     pub fn already_exists(resource: &Resource, name: &str) -> Self {
         let message = format!("{} {name:?} already exists", plural(resource));
-        Self::new(409, "AlreadyExists", message).about(resource, &resource.plural, name)
+        Self::new(409, "AlreadyExists", message).with_details(resource, &resource.plural, name)
     }
 
     pub fn conflict(resource: &Resource, name: &str, why: impl Into<String>) -> Self {
         let plural = plural(resource);
         let why = why.into();
         let message = format!("Operation cannot be fulfilled on {plural} {name:?}: {why}");
-        Self::new(409, "Conflict", message).about(resource, &resource.plural, name)
+        Self::new(409, "Conflict", message).with_details(resource, &resource.plural, name)
     }
 
     /// `name` is empty for a collection.
@@ -67,7 +67,7 @@ impl Status {
             "" => format!("{plural} is forbidden: {why}"),
             _ => format!("{plural} {name:?} is forbidden: {why}"),
         };
-        Self::new(403, "Forbidden", message).about(resource, &resource.plural, name)
+        Self::new(403, "Forbidden", message).with_details(resource, &resource.plural, name)
     }
 
     pub fn invalid(resource: &Resource, name: &str, mut errors: Vec<FieldError>) -> Self {
@@ -82,7 +82,7 @@ impl Status {
         let kind = qualified(&resource.kind_name, &resource.group);
         let message = format!("{kind} {name:?} is invalid: {list}");
         let mut status =
-            Self::new(422, "Invalid", message).about(resource, &resource.kind_name, name);
+            Self::new(422, "Invalid", message).with_details(resource, &resource.kind_name, name);
         status.details["causes"] = errors
             .iter()
             .map(|it| json!({"reason": it.reason, "message": it.message, "field": it.path}))
@@ -90,7 +90,7 @@ impl Status {
         status
     }
 
-    fn about(mut self, resource: &Resource, kind: &str, name: &str) -> Self {
+    fn with_details(mut self, resource: &Resource, kind: &str, name: &str) -> Self {
         let details = [("name", name), ("group", &resource.group), ("kind", kind)];
         let present = details.into_iter().filter(|(_, it)| !it.is_empty());
         self.details = present
@@ -178,7 +178,7 @@ impl FieldError {
     }
 
     pub fn invalid(path: impl Into<String>, value: &Value, detail: impl Into<String>) -> Self {
-        let summary = format!("Invalid value: {}", shown(value));
+        let summary = format!("Invalid value: {}", display_value(value));
         Self::new(path, "FieldValueInvalid", &summary, &detail.into())
     }
 
@@ -192,7 +192,7 @@ impl FieldError {
             [] => String::new(),
             _ => format!("supported values: {}", quoted.join(", ")),
         };
-        let summary = format!("Unsupported value: {}", shown(value));
+        let summary = format!("Unsupported value: {}", display_value(value));
         Self::new(path, "FieldValueNotSupported", &summary, &detail)
     }
 
@@ -201,12 +201,17 @@ impl FieldError {
             path,
             "FieldValueDuplicate",
             "Duplicate value",
-            &shown(value),
+            &display_value(value),
         )
     }
 
     pub fn not_found(path: impl Into<String>, value: &Value) -> Self {
-        Self::new(path, "FieldValueNotFound", "Not found", &shown(value))
+        Self::new(
+            path,
+            "FieldValueNotFound",
+            "Not found",
+            &display_value(value),
+        )
     }
 
     pub fn too_long(path: impl Into<String>, limit: usize) -> Self {
@@ -222,7 +227,7 @@ impl FieldError {
     }
 }
 
-fn shown(value: &Value) -> String {
+fn display_value(value: &Value) -> String {
     let mut text = value.to_string();
     if let Some((end, _)) = text.char_indices().nth(MAX_SHOWN) {
         text.replace_range(end.., "...");

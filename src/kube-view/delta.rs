@@ -50,7 +50,7 @@ impl<'a> Delta<'a> {
     }
 
     /// Returns the same states for all namespaces.
-    pub(crate) const fn everywhere(&self) -> Self {
+    pub(crate) const fn all_namespaces(&self) -> Self {
         Self::new(self.before, self.after, None)
     }
 
@@ -109,7 +109,7 @@ impl<'a> Delta<'a> {
         let mut nodes = BTreeSet::new();
         let mut hostnames = BTreeSet::new();
         for (old, new) in self.after.changed_nodes(self.before) {
-            if old.map(|it| shown_facts(it)) != new.map(|it| shown_facts(it)) {
+            if old.map(|it| rendered_fields(it)) != new.map(|it| rendered_fields(it)) {
                 for node in old.into_iter().chain(new) {
                     nodes.insert(node.id);
                     hostnames.insert(stem(node));
@@ -118,11 +118,11 @@ impl<'a> Delta<'a> {
         }
         if !nodes.is_empty() {
             // Nodes with the same host name affect each other's names.
-            let namesakes = self
+            let same_hostname = self
                 .after
                 .nodes()
                 .filter(|it| hostnames.contains(&stem(it)));
-            nodes.extend(namesakes.map(|it| it.id));
+            nodes.extend(same_hostname.map(|it| it.id));
         }
         nodes
     }
@@ -136,7 +136,7 @@ impl<'a> Delta<'a> {
     }
 }
 
-fn shown_facts(node: &Node) -> impl PartialEq {
+fn rendered_fields(node: &Node) -> impl PartialEq {
     let hostname = &node.description.hostname;
     let status = &node.status;
     let naming = (hostname, status.has_left(), node.meta.created_at);

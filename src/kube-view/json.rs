@@ -112,7 +112,7 @@ pub(crate) fn controlled_by(kind: Kind, name: &str, uid: &str) -> Value {
     }])
 }
 
-pub(crate) const fn truth(holds: bool) -> &'static str {
+pub(crate) const fn condition_status(holds: bool) -> &'static str {
     if holds { "True" } else { "False" }
 }
 

@@ -44,11 +44,11 @@ pub fn issue(
     csr_pem: &str,
     node: NodeId,
     role: (Role, Option<u64>),
-    life: Option<Duration>,
+    lifetime: Option<Duration>,
 ) -> Result<Issued, AuthorityError> {
-    let usual = cluster.certificate_life().to_std();
-    let life = life.map_or(usual, |life| life.min(usual));
-    issue_for(cluster, csr_pem, node, role, life)
+    let default_lifetime = cluster.certificate_life().to_std();
+    let lifetime = lifetime.map_or(default_lifetime, |lifetime| lifetime.min(default_lifetime));
+    issue_for(cluster, csr_pem, node, role, lifetime)
 }
 
 /// Like [`issue`], for exactly `life`.
@@ -57,7 +57,7 @@ pub(crate) fn issue_for(
     csr_pem: &str,
     node: NodeId,
     (role, as_of): (Role, Option<u64>),
-    life: Duration,
+    lifetime: Duration,
 ) -> Result<Issued, AuthorityError> {
     let rotation = cluster.rotation.as_ref();
     let authority = rotation.map_or(&cluster.authority, |it| &it.next.authority);
@@ -70,7 +70,7 @@ pub(crate) fn issue_for(
         as_of,
     };
     let chain = signer
-        .certify(csr_pem, &subject, life, SystemTime::now())
+        .certify(csr_pem, &subject, lifetime, SystemTime::now())
         .map_err(|error| AuthorityError::Request(error.to_string()))?;
     let previous = &cluster.authority.root_pem;
     let (chain_pem, roots_pem) = match rotation {

@@ -50,7 +50,7 @@ pub(crate) async fn answer(
             )
         }
         ControlRequest::IsMember { raft_id } => is_member(store, from, raft_id).await,
-        ControlRequest::HandOver { to } => match store.hand_over_from_here(to).await {
+        ControlRequest::HandOver { to } => match store.transfer_local_leadership(to).await {
             Ok(()) => ControlResponse::Done,
             Err(error) => ControlResponse::Refused(format!("{error:#}")),
         },

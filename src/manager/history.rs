@@ -23,7 +23,7 @@ const BATCH_MAX: usize = 256;
 pub(crate) struct History {
     entries: Mutex<Entries>,
     /// Signalled when there is a state that can expire again.
-    grown: Notify,
+    pushed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -47,7 +47,7 @@ impl History {
         entries.bytes += bytes;
         entries.states.push_back(Entry { state, bytes, at });
         if entries.states.len() == 2 {
-            self.grown.notify_one();
+            self.pushed.notify_one();
         }
         let expired = entries.expire(at);
         // Freeing states takes long enough to delay readers.
@@ -75,7 +75,7 @@ impl History {
     /// Frees old states while no entries arrive. Never completes.
     pub(crate) async fn expire_when_idle(self: Arc<Self>) {
         loop {
-            self.grown.notified().await;
+            self.pushed.notified().await;
             while self.entries.lock().states.len() > 1 {
                 tokio::time::sleep(EXPIRY_INTERVAL).await;
                 let expired = self.entries.lock().expire(Instant::now());
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_starts_with_the_state_as_of_the_index() {
+    fn history_starts_with_the_state_as_of_the_index() {
         let history = History::default();
         assert_eq!(since(&history, 9), None);
         for index in [5, 6, 9] {

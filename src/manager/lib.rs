@@ -72,7 +72,7 @@ use self::unresponsive::Missing;
 const SNAPSHOT_EVERY: u64 = 10_000;
 /// Log entries that are kept although a snapshot covers them, so that lagging members can catch up
 /// from the log.
-const KEEP_BEHIND: u64 = 5_000;
+const TRAILING_LOG_ENTRIES: u64 = 5_000;
 /// Size of a log segment. The log is compacted when it has grown by two of them, and at most one
 /// segment's worth of entries is kept behind a snapshot.
 pub const SEGMENT_BYTES: u64 = 16 << 20;
@@ -138,7 +138,7 @@ impl Manager {
             dir: config.dir.clone(),
             timing: config.timing,
             snapshot_every: SNAPSHOT_EVERY,
-            keep_behind: KEEP_BEHIND,
+            keep_behind: TRAILING_LOG_ENTRIES,
             segment_bytes: SEGMENT_BYTES,
             sealing: config.sealing.clone(),
         };

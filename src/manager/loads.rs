@@ -37,7 +37,7 @@ pub struct LoadReader {
     states: watch::Receiver<Arc<State>>,
     /// Each node's last response. A caller holds the node's lock while querying it, so that
     /// concurrent callers share the response.
-    answers: Mutex<BTreeMap<NodeId, Arc<CachedUsage>>>,
+    responses: Mutex<BTreeMap<NodeId, Arc<CachedUsage>>>,
 }
 
 type UsageResult = Result<Arc<NodeLoad>, String>;
@@ -48,7 +48,7 @@ impl LoadReader {
         Self {
             source,
             states,
-            answers: Mutex::default(),
+            responses: Mutex::default(),
         }
     }
 
@@ -60,16 +60,16 @@ impl LoadReader {
             let state = &state;
             async move { (node, self.load_of(state, node).await) }
         });
-        let answers: Vec<(NodeId, UsageResult)> =
+        let responses: Vec<(NodeId, UsageResult)> =
             result.buffer_unordered(MAX_CONCURRENT).collect().await;
         let mut loads = Loads::default();
-        for (node, answer) in answers {
+        for (node, answer) in responses {
             match answer {
                 Ok(load) => drop(loads.nodes.insert(node, load)),
                 Err(why) => drop(loads.missing.insert(node, why)),
             }
         }
-        self.last_answers()
+        self.lock_responses()
             .retain(|node, _| state.node(*node).is_some());
         loads
     }
@@ -120,7 +120,7 @@ impl LoadReader {
         if !node.responds() {
             return Err("the node is down".to_owned());
         }
-        let last = self.last_answers().entry(id).or_default().clone();
+        let last = self.lock_responses().entry(id).or_default().clone();
         let mut last = last.lock().await;
         if let Some((at, answer)) = &*last
             && at.elapsed() < CACHE_TTL
@@ -131,18 +131,18 @@ impl LoadReader {
         let answer = result.unwrap_or_else(|_| Err(format!("no response within {DEADLINE:?}")));
         let answer = answer.map(|mut load| {
             // Ignore tasks that belong to other nodes or have exited.
-            let is_its = |task: &Arc<Task>| task.node == Some(id) && !task.has_ended();
+            let is_on_node = |task: &Arc<Task>| task.node == Some(id) && !task.has_ended();
             load.tasks
-                .retain(|load| state.task(load.task).is_some_and(is_its));
+                .retain(|load| state.task(load.task).is_some_and(is_on_node));
             Arc::new(load)
         });
         *last = Some((Instant::now(), answer.clone()));
         answer
     }
 
-    fn last_answers(&self) -> parking_lot::MutexGuard<'_, BTreeMap<NodeId, Arc<CachedUsage>>> {
+    fn lock_responses(&self) -> parking_lot::MutexGuard<'_, BTreeMap<NodeId, Arc<CachedUsage>>> {
         // Poisoning is harmless, because no update leaves the map inconsistent.
-        self.answers.lock()
+        self.responses.lock()
     }
 }
 
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     const HERE: NodeId = NodeId::from_bits(1);
-    const SILENT: NodeId = NodeId::from_bits(2);
+    const UNRESPONSIVE: NodeId = NodeId::from_bits(2);
     const DOWN: NodeId = NodeId::from_bits(3);
     const STRANGE: NodeId = NodeId::from_bits(4);
 
@@ -197,7 +197,7 @@ mod tests {
                 usage: Usage::default(),
             };
             match node {
-                SILENT => Err("it is cut off".to_owned()),
+                UNRESPONSIVE => Err("it is cut off".to_owned()),
                 _ => Ok(NodeLoad {
                     tasks: vec![unexpected],
                     ..NodeLoad::default()
@@ -232,7 +232,7 @@ mod tests {
         let nodes = Arc::new(Nodes::default());
         let (_states, state) = watch::channel(Arc::new(state()));
         let reader = LoadReader::new(nodes.clone(), state);
-        let wanted = [HERE, SILENT, DOWN, STRANGE];
+        let wanted = [HERE, UNRESPONSIVE, DOWN, STRANGE];
         let looks = (0..20).map(|_| reader.of(&wanted));
         for loads in futures::future::join_all(looks).await {
             assert_eq!(loads.nodes.keys().collect::<Vec<_>>(), [&HERE]);
@@ -240,7 +240,7 @@ mod tests {
             let missing = loads.missing.iter();
             let missing: Vec<_> = missing.map(|(node, why)| (*node, why.as_str())).collect();
             let wanted = [
-                (SILENT, "it is cut off"),
+                (UNRESPONSIVE, "it is cut off"),
                 (DOWN, "the node is down"),
                 (STRANGE, "the cluster has no such node"),
             ];

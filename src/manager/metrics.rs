@@ -42,7 +42,7 @@ impl Counters {
         }
     }
 
-    pub(crate) fn worked(&self, stage: Stage, took: Duration) {
+    pub(crate) fn record_stage(&self, stage: Stage, took: Duration) {
         let times = match stage {
             Stage::Plan => &self.planning,
             Stage::Propose => &self.proposing,
@@ -51,7 +51,7 @@ impl Counters {
         times.note(took);
     }
 
-    pub(crate) fn planned(&self, taken: u64, skipped: u64) {
+    pub(crate) fn record_changes(&self, taken: u64, skipped: u64) {
         self.changes_taken.fetch_add(taken, Relaxed);
         self.changes_skipped.fetch_add(skipped, Relaxed);
     }

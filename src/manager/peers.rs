@@ -81,7 +81,7 @@ pub async fn ask(
     deadline: Duration,
 ) -> Result<ControlResponse, PeerCallError> {
     let request = encode_request(node, addr, question)?;
-    ask_encoded(pool, node, addr, request, deadline).await
+    send_encoded(pool, node, addr, request, deadline).await
 }
 
 pub(crate) fn encode_request(
@@ -98,7 +98,7 @@ pub(crate) fn encode_request(
 }
 
 /// Like [`ask`], for a request that is already encoded.
-pub(crate) async fn ask_encoded(
+pub(crate) async fn send_encoded(
     pool: &Pool,
     node: NodeId,
     addr: &str,

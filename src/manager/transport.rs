@@ -59,9 +59,9 @@ impl Transport for QuicTransport {
         let to = to.clone();
         pool.set_address(&to.label, to.addr.as_str());
         // If the caller is cancelled, the call runs until its deadline.
-        let called = self.runtime.spawn(async move {
-            let called = pool.call(&to.label, RAFT, request, deadline, RESPONSE_BYTES_MAX);
-            called.await.map_err(|error| match error {
+        let response = self.runtime.spawn(async move {
+            let response = pool.call(&to.label, RAFT, request, deadline, RESPONSE_BYTES_MAX);
+            response.await.map_err(|error| match error {
                 CallError::Timeout { .. } => TransportError::TimedOut,
                 other => TransportError::Unreachable(in_words(&other)),
             })
@@ -71,8 +71,8 @@ impl Transport for QuicTransport {
                 "this node is shutting down".to_owned(),
             ))
         };
-        called
-            .map(move |called| called.unwrap_or_else(stops))
+        response
+            .map(move |response| response.unwrap_or_else(stops))
             .boxed()
     }
 }

@@ -12,17 +12,17 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// How long a request waits while a majority of managers is missing.
-const WITHOUT_MAJORITY: Duration = Duration::from_millis(1_800);
+const NO_MAJORITY_TIMEOUT: Duration = Duration::from_millis(1_800);
 /// The minimum wait before a request is refused, counted from the request or the loss of the
 /// majority, whichever is later. Gossip may be wrong and retract its report within this time.
-const ATTEMPT: Duration = Duration::from_millis(300);
+const MIN_WAIT: Duration = Duration::from_millis(300);
 
 /// The nodes that are unresponsive.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Missing(BTreeMap<NodeId, Since>);
+pub struct Missing(BTreeMap<NodeId, MissingSince>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Since {
+struct MissingSince {
     instant: Instant,
     /// The same moment as wall-clock time, for messages.
     time: Timestamp,
@@ -34,7 +34,7 @@ impl Missing {
     }
 
     /// Replaces the set of missing nodes and returns whether it changed.
-    fn take(&mut self, absent: impl Iterator<Item = NodeId>, now: Since) -> bool {
+    fn take(&mut self, absent: impl Iterator<Item = NodeId>, now: MissingSince) -> bool {
         let before = std::mem::take(&mut self.0);
         self.0 = absent
             .map(|node| (node, before.get(&node).copied().unwrap_or(now)))
@@ -65,7 +65,7 @@ impl Missing {
         let majority = managers.len() / 2 + 1;
         let spare = managers.len().checked_sub(majority)?;
         let lost = *missing.get(spare)?;
-        Some((lost.min(requested_at) + WITHOUT_MAJORITY).max(lost.max(requested_at) + ATTEMPT))
+        Some((lost.min(requested_at) + NO_MAJORITY_TIMEOUT).max(lost.max(requested_at) + MIN_WAIT))
     }
 }
 
@@ -82,7 +82,7 @@ pub(crate) async fn follow(
             let nodes = view.absent.keys();
             nodes.map(|node| NodeId::from_bits(node.0)).collect()
         };
-        let now = Since {
+        let now = MissingSince {
             instant: Instant::now(),
             time: clock.now(),
         };
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     fn missing(nodes: &[(u128, Instant)]) -> Missing {
-        let since = |instant| Since {
+        let since = |instant| MissingSince {
             instant,
             time: Timestamp(0),
         };
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_wait_while_a_majority_is_there() {
+    fn requests_wait_while_a_majority_is_reachable() {
         let now = Instant::now();
         for (count, gone) in [(1, &[][..]), (3, &[2]), (5, &[2, 3]), (3, &[7, 8, 9])] {
             let gone: Vec<_> = gone.iter().map(|node| (*node, now)).collect();
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_they_are_refused_in_time_and_later_ones_sooner() {
+    fn requests_without_a_majority_time_out_and_later_ones_fail_faster() {
         let requested_at = Instant::now();
         let second = Duration::from_secs(1);
         let refused = |second_gone, third_gone, requested_at| {
@@ -136,7 +136,7 @@ mod tests {
         // Losing only the first manager does not lose the majority.
         assert_eq!(
             refused(requested_at, requested_at + second, requested_at),
-            WITHOUT_MAJORITY
+            NO_MAJORITY_TIMEOUT
         );
         assert_eq!(
             refused(
@@ -144,26 +144,26 @@ mod tests {
                 requested_at + second,
                 requested_at + 2 * second
             ),
-            WITHOUT_MAJORITY - second
+            NO_MAJORITY_TIMEOUT - second
         );
         assert_eq!(
             refused(requested_at, requested_at, requested_at + 60 * second),
-            ATTEMPT
+            MIN_WAIT
         );
         // The request has already waited a long time when another manager goes missing, perhaps
         // only briefly.
         assert_eq!(
             refused(requested_at, requested_at + 3 * second, requested_at),
-            3 * second + ATTEMPT
+            3 * second + MIN_WAIT
         );
-        assert!(WITHOUT_MAJORITY < Duration::from_secs(2));
+        assert!(NO_MAJORITY_TIMEOUT < Duration::from_secs(2));
     }
 
     #[test]
     fn unresponsive_time_starts_at_the_first_report() {
         let now = Instant::now();
         let node = NodeId::from_bits(2);
-        let at = |seconds: i64| Since {
+        let at = |seconds: i64| MissingSince {
             instant: now,
             time: Timestamp(seconds),
         };

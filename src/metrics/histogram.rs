@@ -28,7 +28,7 @@ const BOUNDS: [Duration; 14] = {
 #[derive(Debug, Default)]
 pub struct Histogram {
     /// Count per bucket: above the previous bound, up to and including this one.
-    between: [AtomicU64; BOUNDS.len()],
+    bucket_counts: [AtomicU64; BOUNDS.len()],
     count: AtomicU64,
     sum_us: AtomicU64,
 }
@@ -46,7 +46,7 @@ pub struct Distribution {
 impl Histogram {
     pub fn note(&self, took: Duration) {
         let place = BOUNDS.partition_point(|bound| *bound < took);
-        if let Some(counter) = self.between.get(place) {
+        if let Some(counter) = self.bucket_counts.get(place) {
             counter.fetch_add(1, Relaxed);
         }
         self.count.fetch_add(1, Relaxed);
@@ -55,15 +55,18 @@ impl Histogram {
     }
 
     pub fn read(&self) -> Distribution {
-        let mut so_far = 0;
-        let within = BOUNDS.iter().zip(&self.between).map(|(bound, counter)| {
-            so_far += counter.load(Relaxed);
-            (*bound, so_far)
-        });
+        let mut cumulative = 0;
+        let within = BOUNDS
+            .iter()
+            .zip(&self.bucket_counts)
+            .map(|(bound, counter)| {
+                cumulative += counter.load(Relaxed);
+                (*bound, cumulative)
+            });
         Distribution {
             within: within.collect(),
             // Concurrent observations must not make a bucket exceed the total.
-            count: self.count.load(Relaxed).max(so_far),
+            count: self.count.load(Relaxed).max(cumulative),
             sum: Duration::from_micros(self.sum_us.load(Relaxed)),
         }
     }
@@ -74,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_duration_is_in_all_buckets_that_it_fits_into() {
+    fn buckets_are_cumulative() {
         let histogram = Histogram::default();
         for millis in [1, 2, 300, 60_000] {
             histogram.note(Duration::from_millis(millis));

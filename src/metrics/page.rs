@@ -54,7 +54,7 @@ impl Page {
         let all = names.chain(bound.map(|bound| ("le", bound)));
         let pairs = all.filter(|(_, value)| !value.is_empty());
         let pairs: Vec<String> = pairs
-            .map(|(name, value)| format!("{name}=\"{}\"", escaped(value)))
+            .map(|(name, value)| format!("{name}=\"{}\"", escape_label_value(value)))
             .collect();
         let samples = &mut family.samples;
         samples.push_str(metric.name);
@@ -86,7 +86,7 @@ impl Page {
     }
 }
 
-fn escaped(value: &str) -> String {
+fn escape_label_value(value: &str) -> String {
     let value = value.replace('\\', "\\\\").replace('"', "\\\"");
     value.replace('\n', "\\n")
 }

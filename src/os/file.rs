@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leftover_of_a_crash_does_not_lend_its_mode() {
+    fn mode_of_a_stale_temporary_file_is_not_inherited() {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join(".key.new"), "half").unwrap();
         let path = directory.path().join("key");

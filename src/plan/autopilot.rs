@@ -179,7 +179,7 @@ impl<'a> Selector<'a> {
         if managers.filter(|node| is_reachable(node)).count() * 2 <= count {
             return Decision::wait("too few managers are reachable for any change".to_owned());
         }
-        let goal = odd(self.wanted.min(healthy.len() + spares.len()));
+        let goal = round_down_to_odd(self.wanted.min(healthy.len() + spares.len()));
         match leaving.as_slice() {
             [first, ..] if count.is_multiple_of(2) => return self.demote_leaving(first),
             _ if healthy.len() < goal => return self.promote_spare(&nodes),
@@ -191,7 +191,7 @@ impl<'a> Selector<'a> {
             _ => {}
         }
         if leaving.is_empty()
-            && let Some(node) = self.better_zone(&nodes)
+            && let Some(node) = self.zone_spread_candidate(&nodes)
         {
             let why = "so that the quorum survives the loss of a zone";
             return Decision::promote(node, format!("promoting {}, {why}", node.name_text()));
@@ -205,12 +205,12 @@ impl<'a> Selector<'a> {
         let (healthy, mut leaving): (Vec<&Node>, Vec<&Node>) = managers
             .into_iter()
             .partition(|node| may_manage(node) && !self.is_gone(node));
-        leaving.sort_by_key(|node| (is_reachable(node), self.leads(node)));
+        leaving.sort_by_key(|node| (is_reachable(node), self.is_leader(node)));
         let spares = workers.into_iter();
         Nodes {
             healthy,
             leaving,
-            spares: spares.filter(|it| self.could_manage(it)).collect(),
+            spares: spares.filter(|it| self.is_promotable(it)).collect(),
         }
     }
 
@@ -219,9 +219,9 @@ impl<'a> Selector<'a> {
     fn promote_spare(&self, nodes: &Nodes<'_>) -> Decision {
         let managers = by_zone(&nodes.healthy);
         let best = nodes.spares.iter().min_by_key(|node| {
-            let neighbours = managers.get(zone(node)).copied().unwrap_or(0);
+            let managers_in_zone = managers.get(zone(node)).copied().unwrap_or(0);
             let since = node.meta.updated_at;
-            (!node.takes_tasks(), neighbours, since, node.id)
+            (!node.takes_tasks(), managers_in_zone, since, node.id)
         });
         let Some(best) = best else {
             return Decision::wait(self.describe_shortfall(nodes));
@@ -250,8 +250,8 @@ impl<'a> Selector<'a> {
     fn has_quorum_without(&self, node: &Node) -> bool {
         let others = self.voters.nodes.iter().filter(|id| **id != node.id);
         let others: Vec<_> = others.map(|id| self.state.node(*id)).collect();
-        let answering = others.iter().flatten().filter(|other| is_reachable(other));
-        answering.count() * 2 > others.len()
+        let reachable = others.iter().flatten().filter(|other| is_reachable(other));
+        reachable.count() * 2 > others.len()
     }
 
     /// Demotes a healthy surplus manager: the newest in the zone with the most managers, and the
@@ -266,9 +266,9 @@ impl<'a> Selector<'a> {
         }
         let managers = by_zone(&nodes.healthy);
         let surplus = nodes.healthy.iter().max_by_key(|node| {
-            let neighbours = managers.get(zone(node)).copied();
+            let managers_in_zone = managers.get(zone(node)).copied();
             let raft_id = node.member.map(|member| member.raft_id);
-            (neighbours, !self.leads(node), raft_id)
+            (managers_in_zone, !self.is_leader(node), raft_id)
         });
         match surplus {
             Some(node) => {
@@ -282,10 +282,10 @@ impl<'a> Selector<'a> {
     /// Returns a worker whose promotion spreads the managers better across zones. Returns one only
     /// if the failure of a single zone would currently break the quorum, and the managers can be
     /// distributed so that it would not.
-    fn better_zone(&self, nodes: &Nodes<'a>) -> Option<&'a Node> {
+    fn zone_spread_candidate(&self, nodes: &Nodes<'a>) -> Option<&'a Node> {
         let managers = by_zone(&nodes.healthy);
-        let bearable = nodes.healthy.len().saturating_sub(1) / 2;
-        if managers.values().all(|count| *count <= bearable) {
+        let tolerated_failures = nodes.healthy.len().saturating_sub(1) / 2;
+        if managers.values().all(|count| *count <= tolerated_failures) {
             return None;
         }
         let is_quiet =
@@ -295,15 +295,17 @@ impl<'a> Selector<'a> {
             .filter(|node| node.takes_tasks() && is_quiet(node))
             .collect();
         let all: Vec<&Node> = nodes.healthy.iter().chain(&spares).copied().collect();
-        let places = by_zone(&all).into_values().map(|count| count.min(bearable));
+        let places = by_zone(&all)
+            .into_values()
+            .map(|count| count.min(tolerated_failures));
         if places.sum::<usize>() < nodes.healthy.len() || !nodes.healthy.iter().all(is_quiet) {
             return None;
         }
-        let neighbours = |node: &Node| managers.get(zone(node)).copied().unwrap_or(0);
+        let managers_in_zone = |node: &Node| managers.get(zone(node)).copied().unwrap_or(0);
         let spares = spares.into_iter();
         spares
-            .filter(|node| neighbours(node) < bearable)
-            .min_by_key(|node| (neighbours(node), node.meta.updated_at, node.id))
+            .filter(|node| managers_in_zone(node) < tolerated_failures)
+            .min_by_key(|node| (managers_in_zone(node), node.meta.updated_at, node.id))
     }
 
     /// Explains why there are fewer managers than desired and none can be added.
@@ -329,7 +331,7 @@ impl<'a> Selector<'a> {
 
     /// Returns the next time at which a timeout may change the decision.
     fn next_wake(&self) -> Option<Timestamp> {
-        let moments = self.state.nodes().flat_map(|node| {
+        let wake_times = self.state.nodes().flat_map(|node| {
             let since = node.status.since;
             let updated_at = node.meta.updated_at;
             [
@@ -338,12 +340,12 @@ impl<'a> Selector<'a> {
                 updated_at + STABLE_FOR,
             ]
         });
-        moments.filter(|at| *at > self.now).min()
+        wake_times.filter(|at| *at > self.now).min()
     }
 
     /// Returns whether a worker can be promoted. Managers reject a node that does not support the
     /// cluster's format level.
-    fn could_manage(&self, node: &Node) -> bool {
+    fn is_promotable(&self, node: &Node) -> bool {
         let stays = is_reachable(node) && !node.goes_down();
         stays && may_manage(node) && node.description.level() >= self.state.level()
     }
@@ -352,7 +354,7 @@ impl<'a> Selector<'a> {
         self.voters.nodes.contains(&node.id)
     }
 
-    fn leads(&self, node: &Node) -> bool {
+    fn is_leader(&self, node: &Node) -> bool {
         self.voters.leader == Some(node.id)
     }
 
@@ -392,6 +394,6 @@ fn describe_leaving(node: &Node) -> String {
 }
 
 /// Returns the largest odd number that does not exceed `count`.
-const fn odd(count: usize) -> usize {
+const fn round_down_to_odd(count: usize) -> usize {
     count.saturating_sub(1 - count % 2)
 }

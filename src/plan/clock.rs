@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wall_clock_that_stands_still_does_not_stop_steady_time() {
+    fn frozen_wall_clock_does_not_stop_steady_time() {
         let state = cluster(ClusterVersion::THIRD);
         let mut clock = SteadyClock::default();
         let first = (0..20).find_map(|tick| clock.jump(&state, reading(0, tick * 100)));

@@ -99,7 +99,7 @@ fn prepare<'a>(
     capacity: &mut CapacityTracker<'_>,
 ) -> ControlFlow<ReconcileResult, ServiceReconciler<'a>> {
     let Some(mut reconciler) = ServiceReconciler::of(state, service, now) else {
-        return Break(reap::remains(state, service, now));
+        return Break(reap::clean_up_removed_service(state, service, now));
     };
     if node_loss::settle_displaced(&mut reconciler) {
         return Break(reconciler.close());

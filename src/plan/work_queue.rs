@@ -43,12 +43,12 @@ pub struct WorkQueue {
     /// the reason why other tasks wait for a node may have changed.
     placed: bool,
     /// Up to this log index, the consequences of node changes have been committed for all services
-    /// except those in `unseen`.
+    /// except those in `unreconciled`.
     settled: Option<u64>,
     /// Services that this leader has not reconciled yet. A service stays here while its
     /// reconciliations evict tasks from ineligible nodes, because those evictions may not be
     /// committed.
-    unseen: BTreeSet<ServiceId>,
+    unreconciled: BTreeSet<ServiceId>,
     /// Cached node rankings, which make the cost of placement proportional to the changes on nodes.
     rankings: CandidateCache,
     /// The service that filled the last pass. The next one reconciles it last, so that it cannot
@@ -91,7 +91,7 @@ impl WorkQueue {
             due.extend(state.services_waiting_for_neighbours());
         }
         let settled = *self.settled.get_or_insert_with(|| {
-            self.unseen.clone_from(&due);
+            self.unreconciled.clone_from(&due);
             state.index()
         });
         let changed = state.touched().nodes_since(settled);
@@ -133,7 +133,7 @@ impl WorkQueue {
     /// Ends a suspension. The next pass reconciles the service in full.
     pub fn resume(&mut self, service: ServiceId) {
         self.suspended.remove(&service);
-        self.unseen.insert(service);
+        self.unreconciled.insert(service);
         self.unsettled.insert(service);
     }
 
@@ -257,7 +257,7 @@ impl WorkQueue {
                 self.in_progress = Some(service);
                 let changed_at = state.service(service).map(|service| service.meta.version);
                 let changed = changed_at.is_none_or(|at| at > self.settled.unwrap_or(0));
-                capacity.begin_service(self.unseen.contains(&service) || changed);
+                capacity.begin_service(self.unreconciled.contains(&service) || changed);
                 return Some(service);
             }
         }
@@ -267,7 +267,7 @@ impl WorkQueue {
         // A taint evicts a task by replacing it.
         let evicts = |it: &Change| it.rejects() || matches!(it, Change::ReplaceTask { .. });
         if !result.changes.iter().any(evicts) {
-            self.unseen.remove(&service);
+            self.unreconciled.remove(&service);
         }
         if !result.changes.is_empty() {
             self.unsettled.insert(service);

@@ -139,14 +139,14 @@ fn reason(state: &State, waiting: &Waiting) -> String {
 }
 
 fn node_verdict(state: &State, verdict: &swarmr_plan::Verdict) -> NodeVerdict {
-    let obstacles = verdict.obstacles.iter().map(|obstacle| FilterFailure {
-        filter: obstacle.rejection().to_string(),
-        reason: obstacle.to_string(),
+    let failures = verdict.obstacles.iter().map(|failure| FilterFailure {
+        filter: failure.rejection().to_string(),
+        reason: failure.to_string(),
     });
     NodeVerdict {
         id: verdict.node.to_string(),
         node: node_name(state, verdict.node),
-        obstacles: obstacles.collect(),
+        obstacles: failures.collect(),
     }
 }
 

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_may() {
+    fn other_engine_requests_are_denied() {
         for (method, path) in [
             ("POST", "/containers/create"),
             ("POST", "/containers/prune"),

@@ -12,23 +12,23 @@ use crate::refusal::Refusal;
 use crate::table::Route;
 
 #[derive(Default)]
-pub(crate) struct Held {
+pub(crate) struct HeldRequests {
     counts: Mutex<BTreeMap<String, usize>>,
     services: watch::Sender<BTreeSet<String>>,
 }
 
 /// One request's place among those held.
-struct Place<'a> {
-    held: &'a Held,
+struct HoldGuard<'a> {
+    held: &'a HeldRequests,
     service: &'a str,
 }
 
-impl Held {
+impl HeldRequests {
     pub(crate) fn subscribe(&self) -> watch::Receiver<BTreeSet<String>> {
         self.services.subscribe()
     }
 
-    fn enter<'a>(&'a self, service: &'a str, limit: usize) -> Option<Place<'a>> {
+    fn try_acquire<'a>(&'a self, service: &'a str, limit: usize) -> Option<HoldGuard<'a>> {
         let mut counts = self.counts.lock();
         let count = counts.entry(service.to_owned()).or_default();
         if *count >= limit {
@@ -37,14 +37,14 @@ impl Held {
         *count += 1;
         self.services
             .send_if_modified(|services| services.insert(service.to_owned()));
-        Some(Place {
+        Some(HoldGuard {
             held: self,
             service,
         })
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for HoldGuard<'_> {
     fn drop(&mut self) {
         let mut counts = self.held.counts.lock();
         match counts.get_mut(self.service) {
@@ -60,13 +60,15 @@ impl Drop for Place<'_> {
 
 /// Returns when the service no longer sleeps on this route, usually because it has a backend.
 pub(crate) async fn hold(shared: &Shared, route: &Route, service: &str) -> Result<(), Refusal> {
-    let place = shared.held.enter(service, shared.limits.held_requests);
-    let _place = place.ok_or(Refusal::TOO_MANY_HELD)?;
+    let guard = shared
+        .held
+        .try_acquire(service, shared.limits.held_requests);
+    let _guard = guard.ok_or(Refusal::TOO_MANY_HELD)?;
     let mut configured = shared.configured.subscribe();
     let is_awake = |(): &()| {
         let table = shared.table.load();
         let current = table.route(&route.host, &route.prefix);
-        !current.is_some_and(|route| route.sleeps(service))
+        !current.is_some_and(|route| route.lacks_backends(service))
     };
     let limit = route.timeout.map_or(HOLD_TIMEOUT, |t| t.min(HOLD_TIMEOUT));
     let woken = timeout(limit, configured.wait_for(is_awake)).await.is_ok();

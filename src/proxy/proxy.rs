@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::backend::Endpoints;
 use crate::config::Config;
-use crate::hold::Held;
+use crate::hold::HeldRequests;
 use crate::limits::Limits;
 use crate::passwords::Verifier;
 use crate::server;
@@ -31,7 +31,7 @@ pub(crate) struct Shared {
     pub(crate) configured: watch::Sender<()>,
     configuring: Mutex<()>,
     pub(crate) endpoints: Endpoints,
-    pub(crate) held: Held,
+    pub(crate) held: HeldRequests,
     pub(crate) verifier: Verifier,
     pub(crate) connections: AtomicU64,
     pub(crate) refused: AtomicU64,
@@ -50,7 +50,7 @@ impl Proxy {
             configured: watch::Sender::new(()),
             configuring: Mutex::default(),
             endpoints: Endpoints::default(),
-            held: Held::default(),
+            held: HeldRequests::default(),
             verifier: Verifier::default(),
             connections: AtomicU64::new(0),
             refused: AtomicU64::new(0),

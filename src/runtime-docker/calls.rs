@@ -74,7 +74,7 @@ impl Runtime for Docker {
         let client = self.client().await?;
         let options = ListContainersOptionsBuilder::default()
             .all(true)
-            .filters(&of_cluster(cluster))
+            .filters(&cluster_filter(cluster))
             .build();
         let containers = client.bollard.list_containers(Some(options)).await;
         Ok(containers
@@ -114,15 +114,15 @@ impl Runtime for Docker {
         sandbox::ensure_image(&*self.client().await?).await
     }
 
-    async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError> {
+    async fn create(&self, desired: &DesiredContainer) -> Result<String, RuntimeError> {
         let client = self.client().await?;
-        let mut request = create_request(want, client.minor)?;
+        let mut request = create_request(desired, client.minor)?;
         if client.has_unbounded_logs {
             let host_config = request.body.host_config.get_or_insert_default();
             logs::add_rotation(host_config.log_config.get_or_insert_default());
         }
         let options = CreateContainerOptionsBuilder::default()
-            .name(&want.name)
+            .name(&desired.name)
             .build();
         let created = client
             .bollard
@@ -230,7 +230,7 @@ impl Runtime for Docker {
         from: &MetricsEndpoint,
     ) -> Result<String, String> {
         let broken = |error: std::io::Error| error.to_string();
-        let network = probe::enter(container)?;
+        let network = probe::open_network_namespace(container)?;
         let stream = network.connect(from.port, CONNECT_DEADLINE).await;
         let stream = Box::new(stream.map_err(broken)?);
         let body = fetch(stream, from.path(), SCRAPE_BYTES_MAX).await?;
@@ -268,7 +268,7 @@ impl Runtime for Docker {
             Some(client) => client,
             None => self.negotiate().await?,
         };
-        let mut filters = of_cluster(cluster);
+        let mut filters = cluster_filter(cluster);
         filters.insert("type", vec!["container".to_owned()]);
         filters.insert(
             "event",
@@ -293,12 +293,12 @@ impl Runtime for Docker {
             .boxed())
     }
 
-    async fn ensure_network(&self, want: &DesiredEngineNetwork) -> Result<(), RuntimeError> {
-        self.make_network(want).await
+    async fn ensure_network(&self, desired: &DesiredEngineNetwork) -> Result<(), RuntimeError> {
+        self.ensure_cluster_network(desired).await
     }
 
     async fn remove_network(&self, name: &str) -> Result<(), RuntimeError> {
-        self.drop_network(name).await
+        self.delete_network(name).await
     }
 
     async fn disconnect_all(&self, network: &str) -> Result<(), RuntimeError> {
@@ -378,7 +378,7 @@ impl Runtime for Docker {
     }
 }
 
-fn of_cluster(cluster: ClusterId) -> HashMap<&'static str, Vec<String>> {
+fn cluster_filter(cluster: ClusterId) -> HashMap<&'static str, Vec<String>> {
     HashMap::from([("label", vec![format!("{LABEL_CLUSTER}={cluster}")])])
 }
 

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_mean_what_their_call_makes_of_them() {
+    fn engine_errors_are_classified_by_call() {
         use Call::*;
         let rows = [
             (

@@ -24,7 +24,7 @@ use crate::error::{Call, runtime_error};
 use crate::{Docker, observe};
 
 /// The placeholder that the engine lists for an untagged image.
-const NAMELESS: &str = "<none>:<none>";
+const UNTAGGED: &str = "<none>:<none>";
 
 #[async_trait]
 impl ImageEngine for Docker {
@@ -37,7 +37,7 @@ impl ImageEngine for Docker {
         let options = ListImagesOptionsBuilder::default().build();
         let images = client.bollard.list_images(Some(options)).await;
         let images = images.map_err(|error| runtime_error(Call::Image, error))?;
-        Ok(images.into_iter().map(held).collect())
+        Ok(images.into_iter().map(image_from_summary).collect())
     }
 
     fn save(&self, image: Digest) -> Archive {
@@ -217,13 +217,13 @@ pub(crate) fn config(image: ImageInspect) -> ImageConfig {
 }
 
 fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
-    let unclear =
+    let not_reported =
         |what: &str| RuntimeError::Refused(format!("the engine did not report the {what}"));
     let id = image.id.and_then(|id| id.parse().ok());
     let layers = image.root_fs.and_then(|files| files.layers);
     let layers = layers.unwrap_or_default();
     let layers: Option<Vec<Digest>> = layers.iter().map(|layer| layer.parse().ok()).collect();
-    let id: Digest = id.ok_or_else(|| unclear("image's ID"))?;
+    let id: Digest = id.ok_or_else(|| not_reported("image's ID"))?;
     let mut tags = image.repo_tags.unwrap_or_default();
     tags.retain(|tag| !tag.contains('@'));
     let mut references = image.repo_digests.unwrap_or_default();
@@ -233,11 +233,11 @@ fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
     if is_manifest {
         // The containerd store synthesizes `REPOSITORY@DIGEST` for every tag, even of a local
         // build, so those references do not prove a pull.
-        let made_up: Vec<String> = tags
+        let synthetic: Vec<String> = tags
             .iter()
             .map(|tag| format!("{}@{id}", image::repository(tag)))
             .collect();
-        references.retain(|reference| !made_up.contains(reference));
+        references.retain(|reference| !synthetic.contains(reference));
     }
     // The engine represents "never" as the year 1.
     let time = |text: Option<String>| {
@@ -246,7 +246,7 @@ fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
     };
     Ok(ImageView {
         id,
-        layers: layers.ok_or_else(|| unclear("image's layers"))?,
+        layers: layers.ok_or_else(|| not_reported("image's layers"))?,
         platform: ImagePlatform {
             architecture: image.architecture.unwrap_or_default(),
             os: image.os.unwrap_or_default(),
@@ -261,9 +261,9 @@ fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
     })
 }
 
-fn held(image: ImageSummary) -> HeldImage {
+fn image_from_summary(image: ImageSummary) -> HeldImage {
     let mut names = image.repo_tags;
-    names.retain(|name| name != NAMELESS);
+    names.retain(|name| name != UNTAGGED);
     HeldImage {
         id: image.id,
         names,
@@ -305,11 +305,11 @@ mod tests {
             (false, vec![pulled.clone()])
         );
         // The containerd image store.
-        let made_up = format!("app@{id}");
+        let synthetic = format!("app@{id}");
         let by_digest = format!("app:1@{id}");
-        assert_eq!(references(&["app:1"], &[&made_up]), (true, vec![]));
+        assert_eq!(references(&["app:1"], &[&synthetic]), (true, vec![]));
         assert_eq!(
-            references(&["app:1", &by_digest], &[&made_up, &by_digest]),
+            references(&["app:1", &by_digest], &[&synthetic, &by_digest]),
             (true, vec![by_digest.clone()])
         );
     }

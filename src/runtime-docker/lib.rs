@@ -35,7 +35,7 @@ use swarmr_state::objects::node::NodeDescription;
 use error::Call;
 
 /// bollard's own timeout in seconds, set longer than any of the agent's deadlines.
-const NEVER_S: u64 = 7 * 24 * 3600;
+const BOLLARD_TIMEOUT_S: u64 = 7 * 24 * 3600;
 /// The oldest supported minor version of API 1.
 const OLDEST_MINOR: usize = 41;
 /// How long the results of a negotiation count as current. No engine restarts this quickly, and
@@ -95,12 +95,15 @@ impl Docker {
     /// Negotiates the API version and replaces the cached client.
     async fn negotiate(&self) -> Result<Arc<Client>, RuntimeError> {
         let failed = |error| error::runtime_error(Call::Other, error);
-        let bollard =
-            bollard::Docker::connect_with_unix(&self.socket, NEVER_S, API_DEFAULT_VERSION)
-                .map_err(failed)?
-                .negotiate_version()
-                .await
-                .map_err(failed)?;
+        let bollard = bollard::Docker::connect_with_unix(
+            &self.socket,
+            BOLLARD_TIMEOUT_S,
+            API_DEFAULT_VERSION,
+        )
+        .map_err(failed)?
+        .negotiate_version()
+        .await
+        .map_err(failed)?;
         let version = bollard.client_version();
         if version.major_version == 1 && version.minor_version < OLDEST_MINOR {
             return Err(RuntimeError::Refused(format!(

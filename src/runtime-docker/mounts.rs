@@ -10,7 +10,7 @@ use swarmr_spec::mount_options::MountOption;
 
 /// Mount options that need a newer API: (option, user-facing name, minor API version, engine
 /// version). `ReadOnlyNonRecursive` is absent because older engines always behave that way.
-const NEWER: [(MountOption, &str, usize, &str); 4] = [
+const VERSIONED_OPTIONS: [(MountOption, &str, usize, &str); 4] = [
     (MountOption::CreateMountpoint, "bind-create-src", 42, "23"),
     (
         MountOption::ReadOnlyForceRecursive,
@@ -45,7 +45,7 @@ fn render(mount: &Mount, minor: usize) -> Result<ApiMount, RuntimeError> {
     if mount.kind.as_deref() == Some("image") && minor < IMAGES {
         return Err(too_old("type=image", "28"));
     }
-    for (option, name, since, engine) in NEWER {
+    for (option, name, since, engine) in VERSIONED_OPTIONS {
         let value = mount.option(option);
         let is_set = !value.is_null() && *value != false && value != "";
         if is_set && minor < since {

@@ -15,32 +15,32 @@ use crate::network_body::{NetworkMatch, compare_network, local_network_request, 
 use crate::{Client, Docker};
 
 impl Docker {
-    pub(crate) async fn make_network(
+    pub(crate) async fn ensure_cluster_network(
         &self,
-        want: &DesiredEngineNetwork,
+        desired: &DesiredEngineNetwork,
     ) -> Result<(), RuntimeError> {
         let client = self.client().await?;
         // Engines allow duplicate network names, so check first.
         let found = client
             .bollard
-            .inspect_network(&want.name, None::<InspectNetworkOptions>)
+            .inspect_network(&desired.name, None::<InspectNetworkOptions>)
             .await
             .map_err(|error| runtime_error(Call::Network, error));
         match found {
             Err(RuntimeError::NoSuchNetwork(_)) => {}
             Err(error) => return Err(error),
-            Ok(found) => match compare_network(&found, want, client.is_fenced) {
+            Ok(found) => match compare_network(&found, desired, client.is_fenced) {
                 NetworkMatch::Same => return Ok(()),
                 NetworkMatch::Foreign => {
                     return Err(RuntimeError::NetworkConflict(format!(
                         "the engine has a network {} that does not belong to this cluster: remove it",
-                        want.name
+                        desired.name
                     )));
                 }
-                NetworkMatch::Outdated => self.drop_network(&want.name).await?,
+                NetworkMatch::Outdated => self.delete_network(&desired.name).await?,
             },
         }
-        if want.ipv6.is_some() {
+        if desired.ipv6.is_some() {
             // Some engines enable IPv6 forwarding without preserving the routes that the host
             // learns from router advertisements.
             for problem in prepare_ipv6() {
@@ -49,13 +49,13 @@ impl Docker {
         }
         let created = client
             .bollard
-            .create_network(network_request(want, client.is_fenced))
+            .create_network(network_request(desired, client.is_fenced))
             .await
             .map_err(|error| runtime_error(Call::CreateNetwork, error));
         match created {
             Ok(_) => Ok(()),
             Err(RuntimeError::NetworkConflict(message)) => {
-                Err(self.explain_conflict(&client, want, message).await)
+                Err(self.explain_conflict(&client, desired, message).await)
             }
             Err(error) => Err(error),
         }
@@ -90,7 +90,7 @@ impl Docker {
     async fn explain_conflict(
         &self,
         client: &Client,
-        want: &DesiredEngineNetwork,
+        desired: &DesiredEngineNetwork,
         message: String,
     ) -> RuntimeError {
         let networks = client
@@ -103,23 +103,23 @@ impl Docker {
             let subnet = configs
                 .iter()
                 .filter_map(|config| config.subnet.as_deref()?.parse::<Subnet>().ok())
-                .find(|subnet| subnet.overlaps(&want.subnet))?;
+                .find(|subnet| subnet.overlaps(&desired.subnet))?;
             Some((network.name?, subnet))
         });
         RuntimeError::NetworkConflict(match taken {
             Some((name, subnet)) => format!(
                 "cannot create network {} on this node: its subnet {} overlaps {subnet} of the local network \
                  {name}: remove that network or choose another --subnet",
-                want.name, want.subnet
+                desired.name, desired.subnet
             ),
             None => format!(
                 "cannot create network {} on this node: {message}",
-                want.name
+                desired.name
             ),
         })
     }
 
-    pub(crate) async fn drop_network(&self, name: &str) -> Result<(), RuntimeError> {
+    pub(crate) async fn delete_network(&self, name: &str) -> Result<(), RuntimeError> {
         let client = self.client().await?;
         match client.bollard.remove_network(name).await {
             Ok(()) => Ok(()),

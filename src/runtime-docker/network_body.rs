@@ -34,27 +34,27 @@ const GATEWAY_MODES: [&str; 2] = [
     "com.docker.network.bridge.gateway_mode_ipv6",
 ];
 /// The gateway mode that masquerades outgoing traffic and does not filter incoming traffic.
-const UNFENCED: &str = "nat-unprotected";
+const NAT_UNPROTECTED: &str = "nat-unprotected";
 
 /// Builds the create request. `is_fenced` is set if the engine drops traffic that it did not
 /// publish.
 pub(crate) fn network_request(
-    want: &DesiredEngineNetwork,
+    desired: &DesiredEngineNetwork,
     is_fenced: bool,
 ) -> NetworkCreateRequest {
     NetworkCreateRequest {
-        name: want.name.clone(),
+        name: desired.name.clone(),
         driver: Some("bridge".to_owned()),
-        enable_ipv6: want.ipv6.map(|_| true),
+        enable_ipv6: desired.ipv6.map(|_| true),
         ipam: Some(Ipam {
             driver: Some("default".to_owned()),
-            config: Some(configs(want)),
+            config: Some(configs(desired)),
             options: None,
         }),
-        options: Some(options(want, is_fenced)),
+        options: Some(options(desired, is_fenced)),
         labels: Some(HashMap::from([
-            (LABEL_CLUSTER.to_owned(), want.cluster.to_string()),
-            (LABEL_NETWORK.to_owned(), want.network.to_string()),
+            (LABEL_CLUSTER.to_owned(), desired.cluster.to_string()),
+            (LABEL_NETWORK.to_owned(), desired.network.to_string()),
         ])),
         ..NetworkCreateRequest::default()
     }
@@ -98,7 +98,7 @@ pub(crate) fn local_network_request(network: &LocalNetwork) -> NetworkCreateRequ
     }
 }
 
-fn configs(want: &DesiredEngineNetwork) -> Vec<IpamConfig> {
+fn configs(desired: &DesiredEngineNetwork) -> Vec<IpamConfig> {
     let config = |subnet: &dyn fmt::Display, gateway: IpAddr| {
         let whole = if gateway.is_ipv4() { 32 } else { 128 };
         IpamConfig {
@@ -108,22 +108,22 @@ fn configs(want: &DesiredEngineNetwork) -> Vec<IpamConfig> {
             ..IpamConfig::default()
         }
     };
-    let six = want.ipv6.as_ref();
-    let six = six.map(|(subnet, gateway)| config(subnet, (*gateway).into()));
-    let four = config(&want.subnet, want.gateway.into());
-    std::iter::once(four).chain(six).collect()
+    let ipv6_config = desired.ipv6.as_ref();
+    let ipv6_config = ipv6_config.map(|(subnet, gateway)| config(subnet, (*gateway).into()));
+    let ipv4_config = config(&desired.subnet, desired.gateway.into());
+    std::iter::once(ipv4_config).chain(ipv6_config).collect()
 }
 
-fn options(want: &DesiredEngineNetwork, is_fenced: bool) -> HashMap<String, String> {
+fn options(desired: &DesiredEngineNetwork, is_fenced: bool) -> HashMap<String, String> {
     let mut options = HashMap::from([
-        (BRIDGE.to_owned(), want.bridge.clone()),
-        (MTU.to_owned(), want.mtu.to_string()),
-        (MASQUERADE.to_owned(), (!want.internal).to_string()),
+        (BRIDGE.to_owned(), desired.bridge.clone()),
+        (MTU.to_owned(), desired.mtu.to_string()),
+        (MASQUERADE.to_owned(), (!desired.internal).to_string()),
     ]);
-    let families = if want.ipv6.is_some() { 2 } else { 1 };
+    let families = if desired.ipv6.is_some() { 2 } else { 1 };
     if is_fenced {
         let modes = GATEWAY_MODES.iter().take(families);
-        options.extend(modes.map(|mode| ((*mode).to_owned(), UNFENCED.to_owned())));
+        options.extend(modes.map(|mode| ((*mode).to_owned(), NAT_UNPROTECTED.to_owned())));
     }
     options
 }
@@ -139,15 +139,20 @@ pub(crate) enum NetworkMatch {
 }
 
 pub(crate) fn compare_network(
-    found: &NetworkInspect,
-    want: &DesiredEngineNetwork,
+    inspected: &NetworkInspect,
+    desired: &DesiredEngineNetwork,
     is_fenced: bool,
 ) -> NetworkMatch {
-    let label = |name: &str| found.labels.as_ref().and_then(|labels| labels.get(name));
-    if label(LABEL_CLUSTER) != Some(&want.cluster.to_string()) {
+    let label = |name: &str| {
+        inspected
+            .labels
+            .as_ref()
+            .and_then(|labels| labels.get(name))
+    };
+    if label(LABEL_CLUSTER) != Some(&desired.cluster.to_string()) {
         return NetworkMatch::Foreign;
     }
-    let request = network_request(want, is_fenced);
+    let request = network_request(desired, is_fenced);
     let addresses = |ipam: &Option<Ipam>| {
         let configs = ipam.as_ref().and_then(|ipam| ipam.config.clone());
         let configs = configs.unwrap_or_default().into_iter();
@@ -155,13 +160,13 @@ pub(crate) fn compare_network(
         // Engines list them in arbitrary order.
         addresses.collect::<BTreeSet<_>>()
     };
-    let same_options = options(want, is_fenced).iter().all(|(name, value)| {
-        let options = found.options.as_ref();
+    let same_options = options(desired, is_fenced).iter().all(|(name, value)| {
+        let options = inspected.options.as_ref();
         // A different MTU does not make the network outdated. The path MTU to other nodes may
         // change, and the bridge is then adjusted in place, so that containers keep running.
         name == MTU || options.and_then(|options| options.get(name)) == Some(value)
     });
-    if same_options && addresses(&found.ipam) == addresses(&request.ipam) {
+    if same_options && addresses(&inspected.ipam) == addresses(&request.ipam) {
         NetworkMatch::Same
     } else {
         NetworkMatch::Outdated
@@ -177,7 +182,7 @@ mod tests {
 
     use super::*;
 
-    fn want() -> DesiredEngineNetwork {
+    fn desired() -> DesiredEngineNetwork {
         DesiredEngineNetwork {
             name: "swarmr-app-0".to_owned(),
             bridge: "swr-0".to_owned(),
@@ -191,8 +196,8 @@ mod tests {
         }
     }
 
-    fn found(want: &DesiredEngineNetwork) -> NetworkInspect {
-        let mut body = serde_json::to_value(network_request(want, false)).unwrap();
+    fn inspected(desired: &DesiredEngineNetwork) -> NetworkInspect {
+        let mut body = serde_json::to_value(network_request(desired, false)).unwrap();
         body["Id"] = json!("0123");
         serde_json::from_value(body).unwrap()
     }
@@ -200,7 +205,7 @@ mod tests {
     #[test]
     fn a_network_is_a_bridge_with_our_gateway() {
         assert_eq!(
-            serde_json::to_value(network_request(&want(), false)).unwrap(),
+            serde_json::to_value(network_request(&desired(), false)).unwrap(),
             json!({
                 "Name": "swarmr-app-0",
                 "Driver": "bridge",
@@ -227,39 +232,48 @@ mod tests {
 
     #[test]
     fn engine_bridge_isolation_is_disabled() {
-        let modes = |want: &DesiredEngineNetwork, is_fenced| {
-            let options = network_request(want, is_fenced).options.unwrap();
+        let modes = |desired: &DesiredEngineNetwork, is_fenced| {
+            let options = network_request(desired, is_fenced).options.unwrap();
             let modes = GATEWAY_MODES.iter().filter_map(|mode| options.get(*mode));
             modes.cloned().collect::<Vec<_>>()
         };
-        assert_eq!(modes(&want(), false), [""; 0]);
-        assert_eq!(modes(&want(), true), ["nat-unprotected"]);
-        let want = DesiredEngineNetwork {
+        assert_eq!(modes(&desired(), false), [""; 0]);
+        assert_eq!(modes(&desired(), true), ["nat-unprotected"]);
+        let desired = DesiredEngineNetwork {
             ipv6: Some(("fd00:1::/64".parse().unwrap(), "fd00:1::3".parse().unwrap())),
-            ..want()
+            ..desired()
         };
-        assert_eq!(modes(&want, true), ["nat-unprotected", "nat-unprotected"]);
+        assert_eq!(
+            modes(&desired, true),
+            ["nat-unprotected", "nat-unprotected"]
+        );
     }
 
     #[test]
     fn a_network_with_ipv6_has_two_subnets_in_any_order() {
-        let want = DesiredEngineNetwork {
+        let desired = DesiredEngineNetwork {
             ipv6: Some(("fd00:1::/64".parse().unwrap(), "fd00:1::3".parse().unwrap())),
-            ..want()
+            ..desired()
         };
-        let mut body = serde_json::to_value(network_request(&want, false)).unwrap();
+        let mut body = serde_json::to_value(network_request(&desired, false)).unwrap();
         assert_eq!(body["EnableIPv6"], true);
         let configs = body["IPAM"]["Config"].as_array_mut().unwrap();
-        let six = json!({
+        let ipv6_config = json!({
             "Subnet": "fd00:1::/64", "Gateway": "fd00:1::3", "IPRange": "fd00:1::3/128",
         });
-        assert_eq!(configs[1], six);
+        assert_eq!(configs[1], ipv6_config);
         configs.reverse();
-        let found: NetworkInspect = serde_json::from_value(body).unwrap();
-        assert_eq!(compare_network(&found, &want, false), NetworkMatch::Same);
-        let plain = DesiredEngineNetwork { ipv6: None, ..want };
+        let inspected: NetworkInspect = serde_json::from_value(body).unwrap();
         assert_eq!(
-            compare_network(&found, &plain, false),
+            compare_network(&inspected, &desired, false),
+            NetworkMatch::Same
+        );
+        let plain = DesiredEngineNetwork {
+            ipv6: None,
+            ..desired
+        };
+        assert_eq!(
+            compare_network(&inspected, &plain, false),
             NetworkMatch::Outdated
         );
     }
@@ -267,43 +281,43 @@ mod tests {
     #[test]
     fn outdated_network_is_distinguished_from_a_foreign_one() {
         assert_eq!(
-            compare_network(&found(&want()), &want(), false),
+            compare_network(&inspected(&desired()), &desired(), false),
             NetworkMatch::Same
         );
         // The engine has switched to nftables.
         assert_eq!(
-            compare_network(&found(&want()), &want(), true),
+            compare_network(&inspected(&desired()), &desired(), true),
             NetworkMatch::Outdated
         );
         for other in [
             DesiredEngineNetwork {
                 gateway: Ipv4Addr::new(10, 0, 1, 4),
-                ..want()
+                ..desired()
             },
             DesiredEngineNetwork {
                 internal: true,
-                ..want()
+                ..desired()
             },
         ] {
             assert_eq!(
-                compare_network(&found(&want()), &other, false),
+                compare_network(&inspected(&desired()), &other, false),
                 NetworkMatch::Outdated
             );
         }
         let narrow = DesiredEngineNetwork {
             mtu: 1400,
-            ..want()
+            ..desired()
         };
         assert_eq!(
-            compare_network(&found(&want()), &narrow, false),
+            compare_network(&inspected(&desired()), &narrow, false),
             NetworkMatch::Same
         );
         let other = DesiredEngineNetwork {
             cluster: ClusterId::from_bits(9),
-            ..want()
+            ..desired()
         };
         assert_eq!(
-            compare_network(&found(&want()), &other, false),
+            compare_network(&inspected(&desired()), &other, false),
             NetworkMatch::Foreign
         );
     }

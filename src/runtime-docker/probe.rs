@@ -25,7 +25,7 @@ use crate::error::{Call, runtime_error};
 const EXIT_POLL: Duration = Duration::from_millis(50);
 
 /// Opens the network namespace of a running container.
-pub(crate) fn enter(container: &ContainerStatus) -> Result<Inside, String> {
+pub(crate) fn open_network_namespace(container: &ContainerStatus) -> Result<Inside, String> {
     // Check that the PID still belongs to the container only after opening its network namespace,
     // because the PID may have been reused.
     match Inside::of_process(container.pid) {
@@ -41,7 +41,7 @@ pub(crate) async fn request(
     limit: Duration,
 ) -> Result<(), String> {
     let connect = |port: u16| async move {
-        let network = enter(container)?;
+        let network = open_network_namespace(container)?;
         let stream = match probe.address {
             Some(address) => network.connect_to((address, port).into(), limit).await,
             None => network.connect(port, limit).await,
@@ -87,8 +87,8 @@ pub(crate) async fn exec(
         let mut kept = Vec::new();
         if let StartExecResults::Attached { output, .. } = &mut started {
             while let Some(Ok(chunk)) = output.next().await {
-                let room = OUTPUT_BYTES_MAX - kept.len();
-                kept.extend(chunk.into_bytes().iter().take(room));
+                let remaining = OUTPUT_BYTES_MAX - kept.len();
+                kept.extend(chunk.into_bytes().iter().take(remaining));
             }
         }
         loop {

@@ -82,12 +82,12 @@ pub(crate) fn watch(client: &Client) -> BoxStream<'static, ()> {
     let events = client.bollard.events(Some(options));
     events
         .take_while(|event| std::future::ready(event.is_ok()))
-        .filter(|event| std::future::ready(!event.as_ref().is_ok_and(is_of_task)))
+        .filter(|event| std::future::ready(!event.as_ref().is_ok_and(is_task_event)))
         .map(drop)
         .boxed()
 }
 
-fn is_of_task(event: &EventMessage) -> bool {
+fn is_task_event(event: &EventMessage) -> bool {
     let attributes = event.actor.as_ref().and_then(|it| it.attributes.as_ref());
     attributes.is_some_and(|attributes| attributes.contains_key(LABEL_TASK))
 }

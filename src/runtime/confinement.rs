@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mapping_is_read_only_from_an_engine_that_remaps() {
+    fn id_mapping_is_read_only_with_userns_remap() {
         let remapped = of(
             &["name=seccomp,profile=default", "name=userns"],
             "/d/200000.300000",

@@ -144,11 +144,11 @@ impl Runtime for Bounded {
         within("import the sandbox image", self.deadlines.change, call).await
     }
 
-    async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError> {
+    async fn create(&self, desired: &DesiredContainer) -> Result<String, RuntimeError> {
         within(
             "create container",
             self.deadlines.change,
-            self.inner.create(want),
+            self.inner.create(desired),
         )
         .await
     }
@@ -195,8 +195,8 @@ impl Runtime for Bounded {
     }
 
     async fn listened_ports(&self, pid: i64, among: &[u16]) -> Option<ListenedPorts> {
-        let looking = self.inner.listened_ports(pid, among);
-        timeout(self.deadlines.look, looking).await.ok().flatten()
+        let lookup = self.inner.listened_ports(pid, among);
+        timeout(self.deadlines.look, lookup).await.ok().flatten()
     }
 
     async fn counters(&self, containers: &[ContainerStatus]) -> Vec<Option<Counters>> {
@@ -209,8 +209,8 @@ impl Runtime for Bounded {
         container: &ContainerStatus,
         from: &MetricsEndpoint,
     ) -> Result<String, String> {
-        let telling = self.inner.told(container, from);
-        let scraped = timeout(SCRAPE_TIMEOUT, telling).await;
+        let scrape = self.inner.told(container, from);
+        let scraped = timeout(SCRAPE_TIMEOUT, scrape).await;
         scraped.unwrap_or_else(|_| Err(format!("no response within {SCRAPE_TIMEOUT:?}")))
     }
 
@@ -230,8 +230,8 @@ impl Runtime for Bounded {
     }
 
     async fn folder(&self) -> Option<PathBuf> {
-        let looking = self.inner.folder();
-        timeout(self.deadlines.look, looking).await.ok().flatten()
+        let lookup = self.inner.folder();
+        timeout(self.deadlines.look, lookup).await.ok().flatten()
     }
 
     async fn watch(
@@ -241,11 +241,11 @@ impl Runtime for Bounded {
         within("watch", self.deadlines.look, self.inner.watch(cluster)).await
     }
 
-    async fn ensure_network(&self, want: &DesiredEngineNetwork) -> Result<(), RuntimeError> {
+    async fn ensure_network(&self, desired: &DesiredEngineNetwork) -> Result<(), RuntimeError> {
         within(
             "create network",
             self.deadlines.change,
-            self.inner.ensure_network(want),
+            self.inner.ensure_network(desired),
         )
         .await
     }

@@ -101,7 +101,7 @@ mod tests {
 ";
 
     #[test]
-    fn only_what_others_can_connect_to_counts() {
+    fn only_non_loopback_listeners_count() {
         assert_eq!(
             parse(TABLE, LISTEN).collect::<Vec<_>>(),
             [(80, false), (81, false)]
@@ -112,12 +112,12 @@ mod tests {
     }
 
     #[test]
-    fn connections_wait_in_the_queue_and_before_it() {
+    fn unaccepted_counts_accept_queue_and_syn_recv() {
         assert_eq!((unaccepted(TABLE), unaccepted(TABLE_6)), (13, 0));
     }
 
     #[tokio::test]
-    async fn this_process_is_seen_to_listen_and_one_that_is_gone_is_not_seen() {
+    async fn listened_ports_are_found_only_for_a_live_process() {
         let listener = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let own = i64::from(std::process::id());

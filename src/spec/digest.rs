@@ -50,15 +50,15 @@ impl FromStr for Digest {
     type Err = ParseDigestError;
 
     fn from_str(text: &str) -> Result<Self, ParseDigestError> {
-        let wrong = || ParseDigestError(text.to_owned());
-        let hex = text.strip_prefix(PREFIX).ok_or_else(wrong)?;
+        let invalid = || ParseDigestError(text.to_owned());
+        let hex = text.strip_prefix(PREFIX).ok_or_else(invalid)?;
         let digits: Option<Vec<u8>> = hex
             .chars()
             .map(|digit| u8::try_from(digit.to_digit(16)?).ok())
             .collect();
         let digits = digits
             .filter(|digits| digits.len() == 64)
-            .ok_or_else(wrong)?;
+            .ok_or_else(invalid)?;
         let mut bytes = [0; 32];
         for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
             *byte = pair[0] << 4 | pair[1];
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digests_read_back_and_nothing_else_is_one() {
+    fn digests_round_trip_and_invalid_ones_are_rejected() {
         let text = format!("sha256:{}", "0123456789abcdef".repeat(4));
         assert_eq!(text.parse::<Digest>().unwrap().to_string(), text);
         for text in [

@@ -277,7 +277,7 @@ mod tests {
 
     #[test]
     fn invalid_reference_is_explained() {
-        for (written, wrong) in [
+        for (written, invalid) in [
             (json!({"SecretName": "db"}), "malformed secret reference"),
             (
                 json!({"SecretName": "db", "SecretID": "x"}),
@@ -289,7 +289,7 @@ mod tests {
             (reference("db", json!("0444")), "File.Mode"),
         ] {
             let messages = FileReference::read(FileKind::Secret, &written).unwrap_err();
-            assert!(messages.contains(wrong), "{messages}");
+            assert!(messages.contains(invalid), "{messages}");
         }
     }
 

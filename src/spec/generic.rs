@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_are_written_as_docker_writes_them() {
+    fn generic_resources_serialize_as_in_docker() {
         let text = r#"[{"NamedResourceSpec":{"Kind":"gpu","Value":"UUID1"}},{"DiscreteResourceSpec":{"Kind":"ssd","Value":3}}]"#;
         let resources: Vec<GenericResource> = serde_json::from_str(text).unwrap();
         assert_eq!(
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_reads_what_it_was_given() {
+    fn assigned_resources_become_environment_variables() {
         let given = [
             GenericResource::named("gpu", "UUID1"),
             GenericResource::discrete("ssd", 3),

@@ -41,22 +41,22 @@ fn write_base36(mut value: u128) -> [u8; ID_LENGTH] {
 }
 
 fn read_base36(text: &str) -> Result<u128, ParseIdError> {
-    let wrong = || ParseIdError {
+    let invalid = || ParseIdError {
         got: text.to_owned(),
     };
     if text.len() != ID_LENGTH {
-        return Err(wrong());
+        return Err(invalid());
     }
     text.bytes().try_fold(0u128, |value, byte| {
         let digit = match byte {
             b'0'..=b'9' => byte - b'0',
             b'a'..=b'z' => byte - b'a' + 10,
-            _ => return Err(wrong()),
+            _ => return Err(invalid()),
         };
         value
             .checked_mul(36)
             .and_then(|value| value.checked_add(u128::from(digit)))
-            .ok_or_else(wrong)
+            .ok_or_else(invalid)
     })
 }
 
@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_reads_back_as_it_was_written() {
+    fn id_round_trips() {
         let id = TaskId::from_bits(u128::MAX);
         assert_eq!(id.to_string(), "f5lxx1zz5pnorynqglhzmsp33");
         let id = TaskId::from_bits(36_u128.pow(12));

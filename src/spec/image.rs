@@ -128,13 +128,13 @@ fn is_host(first: &str) -> bool {
 }
 
 fn check_host(host: &str) -> Result<(), ReferenceError> {
-    let wrong = || ReferenceError::Name(host.to_owned());
+    let invalid = || ReferenceError::Name(host.to_owned());
     let (domain, port) = match host.rsplit_once(':') {
         Some((domain, port)) if !port.ends_with(']') => (domain, Some(port)),
         _ => (host, None),
     };
     if port.is_some_and(|port| port.parse::<u16>().is_err()) {
-        return Err(wrong());
+        return Err(invalid());
     }
     let address = domain
         .strip_prefix('[')
@@ -150,7 +150,7 @@ fn check_host(host: &str) -> Result<(), ReferenceError> {
                     .all(|char| char.is_ascii_alphanumeric() || char == '-')
         }),
     };
-    if fits { Ok(()) } else { Err(wrong()) }
+    if fits { Ok(()) } else { Err(invalid()) }
 }
 
 /// Returns whether `part` is a valid path component: runs of lower-case letters and digits, joined
@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn references_that_name_images_pass() {
+    fn valid_image_references_are_accepted() {
         for text in [
             "nginx",
             "nginx:1.27",
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn references_that_name_nothing_are_refused() {
+    fn invalid_image_references_are_rejected() {
         for (text, error) in [
             ("", ReferenceError::Empty),
             ("Nginx", ReferenceError::UpperCase),

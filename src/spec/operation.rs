@@ -11,7 +11,7 @@ pub const MAX_KEY_BYTES: usize = 128;
 /// milliseconds.
 const RANDOM_BITS: u32 = 80;
 /// The bit that marks an ID as derived from a client's idempotency key. Such IDs have no timestamp.
-const OF_KEY: u128 = 1 << 127;
+const IDEMPOTENCY_KEY_BIT: u128 = 1 << 127;
 
 impl OperationId {
     /// Generates an ID. `random` distinguishes it from others of the same millisecond.
@@ -26,7 +26,7 @@ impl OperationId {
             let digest = Sha256::digest(key.as_bytes());
             let bytes = digest.iter().take(16);
             let bits = bytes.fold(0, |bits, byte| bits << 8 | u128::from(*byte));
-            Self::from_bits(bits | OF_KEY)
+            Self::from_bits(bits | IDEMPOTENCY_KEY_BIT)
         })
     }
 
@@ -35,7 +35,7 @@ impl OperationId {
     pub fn made_at(self) -> Option<Timestamp> {
         let bits = self.bits();
         let millis = i64::try_from(bits >> RANDOM_BITS).ok()?;
-        (bits & OF_KEY == 0).then(|| Timestamp(millis.saturating_mul(1_000_000)))
+        (bits & IDEMPOTENCY_KEY_BIT == 0).then(|| Timestamp(millis.saturating_mul(1_000_000)))
     }
 
     /// Derives the ID of operation `number` in a request that performs several operations.

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn each_setting_that_cannot_be_is_named() {
+    fn each_invalid_setting_is_reported() {
         let sent = serde_json::json!({
             "RemoteAPI": {"Port": 0, "Names": ["10.0.0.1", "::1", "a.example", "a:1", "", "10.0.0.256"]},
             "OperatorMounts": ["/mnt/a", "/", "mnt", "/a/../b", "/a/"],
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn each_role_may_do_what_the_one_before_it_may() {
+    fn each_role_includes_the_lower_roles() {
         assert!(
             ClientRole::Viewer < ClientRole::Operator && ClientRole::Operator < ClientRole::Admin
         );

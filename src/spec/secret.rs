@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_payload_is_written_for_machines_only() {
+    fn secret_payload_is_hidden_from_debug_and_json() {
         let spec = SecretSpec {
             name: "db".to_owned(),
             data: SecretPayload::new("hunter2"),

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subnet_is_read_and_written_the_same() {
+    fn subnet6_round_trips() {
         let subnet: Subnet6 = "fd00:1::5/64".parse().unwrap();
         assert_eq!(subnet.to_string(), "fd00:1::/64");
         assert_eq!(subnet.host(258).to_string(), "fd00:1::102");

@@ -167,12 +167,12 @@ impl FromStr for Taint {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let wrong = |allowed| ParseError::new("taint", text, allowed);
+        let invalid = |allowed| ParseError::new("taint", text, allowed);
         let syntax = "KEY[=VALUE]:EFFECT, such as gpu=true:NoSchedule";
-        let (rest, effect) = text.rsplit_once(':').ok_or_else(|| wrong(syntax))?;
+        let (rest, effect) = text.rsplit_once(':').ok_or_else(|| invalid(syntax))?;
         let (key, value) = rest.split_once('=').unwrap_or((rest, ""));
         if !is_key(key) || !is_value(value) {
-            return Err(wrong(CHARACTERS));
+            return Err(invalid(CHARACTERS));
         }
         Ok(Self {
             key: key.to_owned(),

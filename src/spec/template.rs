@@ -158,7 +158,7 @@ impl ServiceSpec {
 /// Finds the first placeholder in `text` that would fail to expand for every task. Returns the
 /// placeholder, including its braces, and the reason.
 pub(crate) fn invalid_placeholder(text: &str) -> Option<(String, String)> {
-    let error = certain_error(text, None)?;
+    let error = static_error(text, None)?;
     let placeholder = match error.fault.kind {
         FaultKind::Unclosed => "{{".to_owned(),
         _ => format!("{{{{{}}}}}", text[error.action].trim()),
@@ -169,7 +169,7 @@ pub(crate) fn invalid_placeholder(text: &str) -> Option<(String, String)> {
 /// Checks the template of a secret or config, and returns an error only if rendering would fail for
 /// every task.
 pub fn check_file(text: &str) -> Result<(), FileTemplateError> {
-    match certain_error(text, Some(&|_| Some(String::new()))) {
+    match static_error(text, Some(&|_| Some(String::new()))) {
         Some(error) => Err(file_error(text, &error)),
         None => Ok(()),
     }
@@ -179,7 +179,7 @@ type Resolver<'a> = &'a dyn Fn(Lookup<'_>) -> Option<String>;
 
 /// Returns an error that every task would get, by rendering `text` with empty fields. Out-of-range
 /// errors are ignored, because the index may be valid for a real task's fields.
-fn certain_error(text: &str, resolve: Option<Resolver<'_>>) -> Option<Error> {
+fn static_error(text: &str, resolve: Option<Resolver<'_>>) -> Option<Error> {
     let error = render(text, &TemplateFields::default(), resolve).err();
     error.filter(|error| error.fault.kind != FaultKind::OutOfRange)
 }
@@ -381,13 +381,13 @@ mod tests {
 
     #[test]
     fn placeholder_expansion_is_bounded() {
-        let much = "x".repeat(MAX_ADDED_BYTES / 2);
+        let long_text = "x".repeat(MAX_ADDED_BYTES / 2);
         let fields = TemplateFields {
-            service_name: much.clone(),
+            service_name: long_text.clone(),
             ..TemplateFields::default()
         };
         let text = "{{.Service.Name}}\n";
-        assert_eq!(expand(text, &fields), Ok(format!("{much}\n")));
+        assert_eq!(expand(text, &fields), Ok(format!("{long_text}\n")));
         assert_eq!(
             expand(&text.repeat(3), &fields),
             Err(TemplateError::TooLong)

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_are_written_as_they_are_given() {
+    fn durations_are_formatted_in_input_syntax() {
         for (length, text) in [
             (Nanos::ZERO, "0s"),
             (Nanos::from_secs(600), "10m"),

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_as_docker_prints_it_is_read_and_written_back() {
+    fn docker_unlock_key_round_trips() {
         let text = "SWMKEY-1-7c37Cc8654o6p38HnroywCi19pllOnGtbdZEgtKxZu8";
         let key = UnlockKey::parse(&format!(" {text}\n")).unwrap();
         assert_eq!(key.to_string(), text);

@@ -45,8 +45,8 @@ pub fn host_path<'a>(driver: &str, options: &'a BTreeMap<String, String>) -> Opt
     let is_bind = option("o")
         .split(',')
         .any(|it| matches!(it, "bind" | "rbind"));
-    let is_elsewhere = option("type") == "tmpfs" || is_network_storage(driver, options);
-    let is_local = matches!(driver, "" | "local") && (is_bind || !is_elsewhere);
+    let is_non_local = option("type") == "tmpfs" || is_network_storage(driver, options);
+    let is_local = matches!(driver, "" | "local") && (is_bind || !is_non_local);
     Some(option("device")).filter(|device| is_local && !device.is_empty())
 }
 

@@ -142,9 +142,9 @@ pub struct State {
     blocked: OrdSet<NodeId>,
     tunnel_addrs: UsedAddresses,
     /// Services with anti-affinity rules.
-    keeping_apart: OrdSet<ServiceId>,
+    anti_affinity_services: OrdSet<ServiceId>,
     /// Services with affinity rules.
-    keeping_near: OrdSet<ServiceId>,
+    affinity_services: OrdSet<ServiceId>,
     service_names: OrdMap<String, ServiceId>,
     service_index: ServiceIndex,
     route_index: RouteIndex,
@@ -283,15 +283,15 @@ impl State {
 
     /// Returns the services with affinity rules that have tasks waiting for a node.
     pub fn services_waiting_for_neighbours(&self) -> impl Iterator<Item = ServiceId> {
-        let some = !self.keeping_near.is_empty();
+        let some = !self.affinity_services.is_empty();
         let waiting = some.then(|| self.services_waiting_for_nodes());
         let waiting = waiting.into_iter().flatten();
-        waiting.filter(|service| self.keeping_near.contains(service))
+        waiting.filter(|service| self.affinity_services.contains(service))
     }
 
     /// Returns the services with anti-affinity rules.
     pub fn services_keeping_apart(&self) -> impl Iterator<Item = &Service> {
-        self.keeping_apart
+        self.anti_affinity_services
             .iter()
             .filter_map(|id| self.services.get(id).map(|service| service.as_ref()))
     }

@@ -27,15 +27,15 @@ type SecretHash = [u8; 32];
 /// are in the replicated state.
 #[derive(Debug)]
 pub(crate) struct Authenticator {
-    links: Mutex<Table>,
-    sessions: Mutex<Table>,
+    links: Mutex<GrantTable>,
+    sessions: Mutex<GrantTable>,
     /// The key from which the CSRF tokens of links and certificates are derived.
     secret: u128,
     pub(crate) attempts: Attempts,
 }
 
 /// Grants, keyed by the hash of the link code or session secret.
-type Table = BTreeMap<SecretHash, Grant>;
+type GrantTable = BTreeMap<SecretHash, Grant>;
 
 #[derive(Debug, Clone)]
 struct Grant {
@@ -46,7 +46,7 @@ struct Grant {
 /// An authenticated user of the web UI.
 #[derive(Debug, Clone)]
 pub(crate) struct UiUser {
-    pub(crate) insider: InProcessClient,
+    pub(crate) api_client: InProcessClient,
     /// The CSRF token in all of this user's forms.
     pub(crate) token: String,
     /// Whether the user has a session, and so can sign out.
@@ -57,8 +57,8 @@ impl UiUser {
     /// Returns the user's role for the object of this name.
     pub(crate) fn role_for(&self, name: &str) -> ClientRole {
         let role = self
-            .insider
-            .role_in(self.insider.state().namespace_of(name));
+            .api_client
+            .role_in(self.api_client.state().namespace_of(name));
         role.unwrap_or(ClientRole::Viewer)
     }
 }
@@ -75,7 +75,7 @@ impl Authenticator {
 
     pub(crate) fn invite(&self, invitation: Invitation, now: Timestamp) -> String {
         let until = now + LINK_LIFETIME;
-        keep(&self.links, Arc::new(invitation), until, now)
+        insert_grant(&self.links, Arc::new(invitation), until, now)
     }
 
     pub(crate) fn has_guests(&self, now: Timestamp) -> bool {
@@ -91,83 +91,88 @@ impl Authenticator {
     }
 
     /// Consumes a link and returns the secret of the new session.
-    pub(crate) fn enter(&self, code: &str, now: Timestamp) -> Option<(String, Arc<Invitation>)> {
-        let pass = lock(&self.links).remove(&mark(code))?;
+    pub(crate) fn redeem_link(
+        &self,
+        code: &str,
+        now: Timestamp,
+    ) -> Option<(String, Arc<Invitation>)> {
+        let pass = lock(&self.links).remove(&hash_secret(code))?;
         let invitation = (pass.until > now).then_some(pass.invitation)?;
         let until = now + invitation.lifetime;
-        let session = keep(&self.sessions, invitation.clone(), until, now);
+        let session = insert_grant(&self.sessions, invitation.clone(), until, now);
         Some((session, invitation))
     }
 
     /// Ends the session that a link has started in the request's browser.
-    pub(crate) fn leave(&self, visit: &UiRequest) {
-        if let Some(session) = visit.cookie(&cookie_name(visit)) {
-            lock(&self.sessions).remove(&mark(session));
+    pub(crate) fn end_link_session(&self, ui_request: &UiRequest) {
+        if let Some(session) = ui_request.cookie(&cookie_name(ui_request)) {
+            lock(&self.sessions).remove(&hash_secret(session));
         }
     }
 
     /// Returns the request's user, if the session or certificate is still valid. A session takes
     /// precedence over a certificate, because the user deliberately signed in.
-    pub(crate) fn visitor(&self, visit: &UiRequest) -> Option<UiUser> {
+    pub(crate) fn ui_user(&self, ui_request: &UiRequest) -> Option<UiUser> {
         // A stream must not continue with another role or identity than it began with.
-        if visit.is_revoked() {
+        if ui_request.is_revoked() {
             return None;
         }
-        self.link_user(visit)
-            .or_else(|| named_user(visit))
-            .or_else(|| self.certificate_user(visit))
+        self.link_user(ui_request)
+            .or_else(|| named_user(ui_request))
+            .or_else(|| self.certificate_user(ui_request))
     }
 
-    fn link_user(&self, visit: &UiRequest) -> Option<UiUser> {
-        let session = visit.cookie(&cookie_name(visit))?;
-        let invitation = find(&self.sessions, session, visit.now())?;
+    fn link_user(&self, ui_request: &UiRequest) -> Option<UiUser> {
+        let session = ui_request.cookie(&cookie_name(ui_request))?;
+        let invitation = find(&self.sessions, session, ui_request.now())?;
         Some(UiUser {
-            insider: visit.as_guest(invitation)?,
+            api_client: ui_request.as_guest(invitation)?,
             token: self.token(session),
             has_session: true,
         })
     }
 
-    fn certificate_user(&self, visit: &UiRequest) -> Option<UiUser> {
-        let insider = visit.as_client()?;
+    fn certificate_user(&self, ui_request: &UiRequest) -> Option<UiUser> {
+        let api_client = ui_request.as_client()?;
         Some(UiUser {
-            token: self.token(&insider.name()),
-            insider,
+            token: self.token(&api_client.name()),
+            api_client,
             has_session: false,
         })
     }
 
     fn token(&self, who: &str) -> String {
-        hex(&mark(&format!("{:032x} {who}", self.secret)))
+        hex(&hash_secret(&format!("{:032x} {who}", self.secret)))
     }
 
     /// Returns whether a form has this user's CSRF token and is not a cross-site request.
-    pub(crate) fn is_own_form(visit: &UiRequest, visitor: &UiUser) -> bool {
+    pub(crate) fn passes_csrf_check(ui_request: &UiRequest, ui_user: &UiUser) -> bool {
         // Compare hashes, so that the comparison's timing reveals nothing about the token.
-        let token = visit.form.get("token").unwrap_or_default();
-        mark(token) == mark(&visitor.token) && !is_of_another_page(&visit.method, &visit.headers)
+        let token = ui_request.form.get("token").unwrap_or_default();
+        hash_secret(token) == hash_secret(&ui_user.token)
+            && !is_of_another_page(&ui_request.method, &ui_request.headers)
     }
 }
 
 /// Returns the name of the cookie for a link's session. It includes this manager's ID, because
 /// several managers may be reached at the same address.
-pub(crate) fn cookie_name(visit: &UiRequest) -> String {
-    format!("swarmr-{}", short_id(&visit.here()))
+pub(crate) fn cookie_name(ui_request: &UiRequest) -> String {
+    format!("swarmr-{}", short_id(&ui_request.here()))
 }
 
-fn named_user(visit: &UiRequest) -> Option<UiUser> {
-    let secret = visit.cookie(&visit.user_cookie_name())?;
+fn named_user(ui_request: &UiRequest) -> Option<UiUser> {
+    let secret = ui_request.cookie(&ui_request.user_cookie_name())?;
     Some(UiUser {
-        insider: visit.as_user(&session_id(secret))?,
+        api_client: ui_request.as_user(&session_id(secret))?,
         // It depends only on the cookie, so forms stay valid on other managers and after a restart.
-        token: hex(&mark(&format!("csrf {secret}"))),
+        token: hex(&hash_secret(&format!("csrf {secret}"))),
         has_session: true,
     })
 }
 
 /// Returns the ID under which the state stores a named user's session.
 pub(crate) fn session_id(secret: &str) -> String {
-    hex(&mark(secret))
+    hex(&hash_secret(secret))
 }
 
 /// Generates a link's code or a session's secret.
@@ -176,8 +181,8 @@ pub(crate) fn new_secret() -> String {
 }
 
 /// Adds an entry and returns its new secret.
-fn keep(
-    table: &Mutex<Table>,
+fn insert_grant(
+    table: &Mutex<GrantTable>,
     invitation: Arc<Invitation>,
     until: Timestamp,
     now: Timestamp,
@@ -189,30 +194,35 @@ fn keep(
     let own = own.filter(|(_, pass)| pass.invitation.by == invitation.by);
     if own.clone().count() >= MAX_PER_ISSUER {
         let first = own.min_by_key(|(_, pass)| pass.until);
-        if let Some(first) = first.map(|(mark, _)| *mark) {
+        if let Some(first) = first.map(|(hash_secret, _)| *hash_secret) {
             table.remove(&first);
         }
     }
-    table.insert(mark(&secret), Grant { until, invitation });
+    table.insert(hash_secret(&secret), Grant { until, invitation });
     secret
 }
 
-fn find(table: &Mutex<Table>, secret: &str, now: Timestamp) -> Option<Arc<Invitation>> {
+fn find(table: &Mutex<GrantTable>, secret: &str, now: Timestamp) -> Option<Arc<Invitation>> {
     let table = lock(table);
-    let pass = table.get(&mark(secret)).filter(|pass| pass.until > now)?;
+    let pass = table
+        .get(&hash_secret(secret))
+        .filter(|pass| pass.until > now)?;
     Some(pass.invitation.clone())
 }
 
-fn lock(table: &Mutex<Table>) -> MutexGuard<'_, Table> {
+fn lock(table: &Mutex<GrantTable>) -> MutexGuard<'_, GrantTable> {
     table.lock()
 }
 
-fn mark(secret: &str) -> SecretHash {
+fn hash_secret(secret: &str) -> SecretHash {
     Sha256::digest(secret.as_bytes()).into()
 }
 
-fn hex(mark: &SecretHash) -> String {
-    mark.iter().map(|byte| format!("{byte:02x}")).collect()
+fn hex(hash_secret: &SecretHash) -> String {
+    hash_secret
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 #[cfg(test)]
@@ -234,53 +244,61 @@ mod tests {
     }
 
     #[test]
-    fn a_link_is_good_once_and_not_for_long() {
-        let gate = Authenticator::new();
+    fn login_link_is_single_use_and_expires() {
+        let authenticator = Authenticator::new();
         let begin = Timestamp(0);
-        assert!(!gate.has_guests(begin));
-        let code = gate.invite(invitation(), begin);
-        assert!(gate.has_guests(begin));
-        assert_eq!(gate.peek("", begin), None);
-        assert_eq!(*gate.peek(&code, begin).unwrap(), invitation());
-        let (session, _) = gate.enter(&code, begin).unwrap();
-        assert!(gate.peek(&code, begin).is_none() && gate.enter(&code, begin).is_none());
+        assert!(!authenticator.has_guests(begin));
+        let code = authenticator.invite(invitation(), begin);
+        assert!(authenticator.has_guests(begin));
+        assert_eq!(authenticator.peek("", begin), None);
+        assert_eq!(*authenticator.peek(&code, begin).unwrap(), invitation());
+        let (session, _) = authenticator.redeem_link(&code, begin).unwrap();
+        assert!(
+            authenticator.peek(&code, begin).is_none()
+                && authenticator.redeem_link(&code, begin).is_none()
+        );
         // Link codes and session secrets are not interchangeable.
-        assert!(find(&gate.sessions, &code, begin).is_none());
-        assert!(gate.enter(&session, begin).is_none());
+        assert!(find(&authenticator.sessions, &code, begin).is_none());
+        assert!(authenticator.redeem_link(&session, begin).is_none());
 
         let late = begin + LINK_LIFETIME;
-        let code = gate.invite(invitation(), begin);
-        assert!(gate.peek(&code, late).is_none() && gate.enter(&code, late).is_none());
+        let code = authenticator.invite(invitation(), begin);
+        assert!(
+            authenticator.peek(&code, late).is_none()
+                && authenticator.redeem_link(&code, late).is_none()
+        );
     }
 
     #[test]
-    fn a_session_ends_with_its_time() {
-        let gate = Authenticator::new();
+    fn session_expires() {
+        let authenticator = Authenticator::new();
         let begin = Timestamp(0);
-        let code = gate.invite(invitation(), begin);
-        let (session, _) = gate.enter(&code, begin).unwrap();
+        let code = authenticator.invite(invitation(), begin);
+        let (session, _) = authenticator.redeem_link(&code, begin).unwrap();
         let last = begin + Nanos(HOUR.0 - 1);
-        assert!(find(&gate.sessions, &session, last).is_some());
-        assert!(find(&gate.sessions, &session, begin + HOUR).is_none());
-        assert!(!gate.has_guests(begin + HOUR));
+        assert!(find(&authenticator.sessions, &session, last).is_some());
+        assert!(find(&authenticator.sessions, &session, begin + HOUR).is_none());
+        assert!(!authenticator.has_guests(begin + HOUR));
     }
 
     #[test]
     fn invitations_are_limited_per_issuer() {
-        let gate = Authenticator::new();
+        let authenticator = Authenticator::new();
         let other = Invitation {
             by: "alice".to_owned(),
             ..invitation()
         };
-        let other = gate.invite(other, Timestamp(0));
-        let first = gate.invite(invitation(), Timestamp(0));
-        let second = gate.invite(invitation(), Timestamp(1));
+        let other = authenticator.invite(other, Timestamp(0));
+        let first = authenticator.invite(invitation(), Timestamp(0));
+        let second = authenticator.invite(invitation(), Timestamp(1));
         for _ in 1..MAX_PER_ISSUER {
-            gate.invite(invitation(), Timestamp(2));
+            authenticator.invite(invitation(), Timestamp(2));
         }
         let now = Timestamp(2);
-        assert_eq!(lock(&gate.links).len(), MAX_PER_ISSUER + 1);
-        assert!(gate.peek(&first, now).is_none() && gate.peek(&second, now).is_some());
-        assert!(gate.peek(&other, now).is_some());
+        assert_eq!(lock(&authenticator.links).len(), MAX_PER_ISSUER + 1);
+        assert!(
+            authenticator.peek(&first, now).is_none() && authenticator.peek(&second, now).is_some()
+        );
+        assert!(authenticator.peek(&other, now).is_some());
     }
 }

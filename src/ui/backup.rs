@@ -40,28 +40,28 @@ pub(crate) const fn has_data(copy: &VolumeCopy) -> bool {
     )
 }
 
-pub(crate) fn show(visitor: &UiUser, name: &str) -> Response<Body> {
-    render(visitor, name, &Query::default(), None)
+pub(crate) fn show(ui_user: &UiUser, name: &str) -> Response<Body> {
+    render(ui_user, name, &Query::default(), None)
 }
 
 /// Responds with the archive, or with the form and the reason why there is none.
 pub(crate) async fn download(
-    visitor: &UiUser,
+    ui_user: &UiUser,
     name: &str,
     form: &Query,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) -> Response<Body> {
-    let archive = match begin(visitor, name, form).await {
+    let archive = match begin(ui_user, name, form).await {
         Ok(archive) => archive,
-        Err(refusal) => return render(visitor, name, form, Some(refusal)),
+        Err(refusal) => return render(ui_user, name, form, Some(refusal)),
     };
     // An error aborts the response, so that the browser does not keep a truncated archive.
     let body = archive.body.map_err(move |error| {
-        let _held = &place;
+        let _held = &permit;
         error.into()
     });
     let mut response = reply::plain(ARCHIVE_TYPE, body.boxed_unsync());
-    let time = visitor.insider.now().whole_seconds().to_string();
+    let time = ui_user.api_client.now().whole_seconds().to_string();
     let file = format!("{}-{}.tar", encode(name), time.replace([':', '-'], ""));
     if let Ok(value) = HeaderValue::from_str(&format!("attachment; filename=\"{file}\"")) {
         response.headers_mut().insert(CONTENT_DISPOSITION, value);
@@ -69,7 +69,7 @@ pub(crate) async fn download(
     response
 }
 
-async fn begin(visitor: &UiUser, name: &str, form: &Query) -> Result<Streamed, Refusal> {
+async fn begin(ui_user: &UiUser, name: &str, form: &Query) -> Result<Streamed, Refusal> {
     let mut query = vec![("node", form.get("node").unwrap_or_default())];
     match form.get("tasks").unwrap_or_default() {
         "" => {}
@@ -82,7 +82,7 @@ async fn begin(visitor: &UiUser, name: &str, form: &Query) -> Result<Streamed, R
         }
     }
     let request = target(&["swarmr", "v1", "volumes", name, "backup"], &query);
-    let client = visitor.insider.client();
+    let client = ui_user.api_client.client();
     let sent = client.send_tar(Method::POST, &request, stream::empty());
     let sent = timeout(START_DEADLINE, sent).await.map_err(|_| Refusal {
         status: StatusCode::GATEWAY_TIMEOUT,
@@ -94,14 +94,14 @@ async fn begin(visitor: &UiUser, name: &str, form: &Query) -> Result<Streamed, R
     Ok(sent?)
 }
 
-fn render(visitor: &UiUser, name: &str, form: &Query, refusal: Option<Refusal>) -> Response<Body> {
-    let volume = volume::render(name, &visitor.insider.state());
+fn render(ui_user: &UiUser, name: &str, form: &Query, refusal: Option<Refusal>) -> Response<Body> {
+    let volume = volume::render(name, &ui_user.api_client.state());
     let param = |name: &str| form.get(name).unwrap_or_default();
     let body = html! {
         p { "The backup is a tar archive. To restore it, run " code { "swarmr volume restore" } "." }
         @if let Some(refusal) = &refusal { p.refusal role="alert" { (refusal.message) } }
         form.fields.card method="post" {
-            input type="hidden" name="token" value=(visitor.token);
+            input type="hidden" name="token" value=(ui_user.token);
             div.field {
                 label for="node" { "Copy on node" }
                 select #node name="node" {
@@ -122,5 +122,5 @@ fn render(visitor: &UiUser, name: &str, form: &Query, refusal: Option<Refusal>) 
         p { a href=(path(&["volumes", name])) { "Back to the volume" } }
     };
     let status = refusal.map_or(StatusCode::OK, |refusal| refusal.status);
-    Layout::of(visitor, &format!("Back up volume {name}")).answer(status, body)
+    Layout::of(ui_user, &format!("Back up volume {name}")).answer(status, body)
 }

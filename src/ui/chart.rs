@@ -20,13 +20,13 @@ pub(crate) struct Chart<'a> {
     /// The time that the steps cover. It ends now.
     pub(crate) length: Nanos,
     /// Minimum for the upper end of the y axis. The axis extends further if a value is higher.
-    pub(crate) least: f64,
+    pub(crate) min_y_max: f64,
     pub(crate) write: fn(Option<f64>) -> String,
 }
 
 impl Chart<'_> {
     pub(crate) fn render(&self) -> Markup {
-        let samples = self.with_now();
+        let samples = self.samples_with_current();
         let stats = [
             (self.now, "now"),
             (mean(&samples), "average"),
@@ -37,7 +37,7 @@ impl Chart<'_> {
             .map(|(value, words)| format!("{} {words}", (self.write)(value)))
             .collect();
         let [line, area] = self.paths(&samples);
-        let top = self.top(&samples);
+        let y_max = self.y_max(&samples);
         html! {
             figure.chart {
                 figcaption id=(self.id) {
@@ -47,7 +47,7 @@ impl Chart<'_> {
                 @if !known.is_empty() {
                     // The labels are HTML, because text in the stretched SVG would be distorted.
                     div.plot {
-                        div.values { @for value in [top, top / 2.0, 0.0] { span { ((self.write)(Some(value))) } } }
+                        div.values { @for value in [y_max, y_max / 2.0, 0.0] { span { ((self.write)(Some(value))) } } }
                         svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img"
                             aria-labelledby=(self.id) { path.area d=(area) {} path d=(line) {} }
                         div.times {
@@ -62,19 +62,19 @@ impl Chart<'_> {
     }
 
     /// Returns the upper end of the y axis, rounded up so that it and its half are round numbers.
-    fn top(&self, samples: &[Option<f64>]) -> f64 {
-        let peak = most(samples).unwrap_or(0.0).max(self.least);
+    fn y_max(&self, samples: &[Option<f64>]) -> f64 {
+        let peak = most(samples).unwrap_or(0.0).max(self.min_y_max);
         // Sizes are written in powers of two.
         if (self.write)(Some(1024.0)) == "1KiB" {
             return peak.max(2.0).log2().ceil().exp2();
         }
         let unit = 10_f64.powf(peak.log10().floor());
         let mut tops = [1.0, 2.0, 4.0, 6.0, 8.0].map(|it| it * unit).into_iter();
-        tops.find(|top| *top >= peak).unwrap_or(10.0 * unit)
+        tops.find(|y_max| *y_max >= peak).unwrap_or(10.0 * unit)
     }
 
     /// Merges the current value into the last step, whose average may be missing or lag behind.
-    fn with_now(&self) -> Vec<Option<f64>> {
+    fn samples_with_current(&self) -> Vec<Option<f64>> {
         let mut samples = self.samples.to_vec();
         let last = samples.pop().flatten();
         samples.push(last.into_iter().chain(self.now).reduce(f64::max));
@@ -83,7 +83,7 @@ impl Chart<'_> {
 
     /// Returns SVG path data, such as `M0 60H2.5V30H5`, for the step line and the area below it.
     fn paths(&self, samples: &[Option<f64>]) -> [String; 2] {
-        let top = self.top(samples);
+        let y_max = self.y_max(samples);
         let step = WIDTH / samples.len().max(1) as f64;
         let mut line = String::new();
         let mut area = String::new();
@@ -95,7 +95,7 @@ impl Chart<'_> {
                 done += 1;
                 if let Some(value) = value {
                     // A line at the very edge would be clipped.
-                    let y = HEIGHT - 1.0 - value / top * (HEIGHT - 2.0);
+                    let y = HEIGHT - 1.0 - value / y_max * (HEIGHT - 2.0);
                     // Writing to a string cannot fail.
                     let _ = write!(levels, "V{y:.1}H{:.1}", step * done as f64);
                 }
@@ -132,7 +132,7 @@ mod tests {
             now,
             samples,
             length: Nanos::from_secs(3600),
-            least: 1.0,
+            min_y_max: 1.0,
             write: number,
         }
     }
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_never_more_now_than_at_most() {
+    fn current_value_never_exceeds_the_peak() {
         let all: [&[Option<f64>]; 4] = [&[], &[None], &[Some(2.0), None], &[Some(2.0), Some(1.0)]];
         for samples in all {
             let stats = stats(Some(3.0), samples);

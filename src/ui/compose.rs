@@ -35,7 +35,7 @@ const NO_FILES: &str = "the web UI cannot read other files. Put the content inli
                         secrets, and \"environment\" for services";
 
 /// Allows only one draft to be parsed at a time.
-static TURN: Semaphore = Semaphore::const_new(1);
+static PARSE_LOCK: Semaphore = Semaphore::const_new(1);
 
 /// The user's input.
 #[derive(Clone, Default)]
@@ -71,9 +71,9 @@ impl Draft {
     /// Converts the draft to a stack with warnings, or returns its errors. Some inputs take a long
     /// time, so drafts are converted one at a time, and on a blocking thread so that they cannot
     /// delay the cluster's heartbeats.
-    async fn understood(&self) -> Result<(Stack, Vec<Finding>), Vec<Finding>> {
+    async fn parse_in_background(&self) -> Result<(Stack, Vec<Finding>), Vec<Finding>> {
         let draft = self.clone();
-        let turn = TURN.acquire().await;
+        let turn = PARSE_LOCK.acquire().await;
         let reading = spawn_blocking(move || {
             let _turn = turn;
             draft.convert()
@@ -117,18 +117,18 @@ impl Draft {
 
 /// Renders the form for a stack. The file cannot be prefilled by a link, so users deploy only what
 /// they entered themselves.
-pub(crate) fn show(visitor: &UiUser, query: &Query) -> Response<Body> {
+pub(crate) fn show(ui_user: &UiUser, query: &Query) -> Response<Body> {
     let draft = Draft {
         name: query.get("stack").unwrap_or_default().to_owned(),
         ..Draft::default()
     };
-    render(visitor, &draft, StatusCode::OK, &CheckResult::default())
+    render(ui_user, &draft, StatusCode::OK, &CheckResult::default())
 }
 
 /// Handles the submitted form: validates the file, runs a dry run, or deploys it.
-pub(crate) async fn submit(visitor: &UiUser, form: &Query) -> Response<Body> {
+pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
     let draft = Draft::read(form);
-    let role = visitor.insider.role();
+    let role = ui_user.api_client.role();
     if role < ClientRole::Operator {
         let refusal = Refusal {
             status: StatusCode::FORBIDDEN,
@@ -140,75 +140,81 @@ pub(crate) async fn submit(visitor: &UiUser, form: &Query) -> Response<Body> {
             refusal: Some(refusal),
             ..CheckResult::default()
         };
-        return render(visitor, &draft, StatusCode::FORBIDDEN, &verdict);
+        return render(ui_user, &draft, StatusCode::FORBIDDEN, &verdict);
     }
-    let wanted = form.get("do").unwrap_or_default();
-    let made = draft.understood().await;
-    if wanted == "check" {
+    let action = form.get("do").unwrap_or_default();
+    let parsed = draft.parse_in_background().await;
+    if action == "check" {
         // `compose.js` sends this request while the user types.
-        let findings = made.map_or_else(|found| found, |(_, found)| found);
+        let findings = parsed.map_or_else(|found| found, |(_, found)| found);
         return reply::html(StatusCode::OK, render_findings(&findings));
     }
-    let (stack, findings) = match made {
-        Ok(made) => made,
+    let (stack, findings) = match parsed {
+        Ok(parsed) => parsed,
         Err(findings) => {
             let verdict = CheckResult {
                 findings,
                 ..CheckResult::default()
             };
-            return render(visitor, &draft, StatusCode::BAD_REQUEST, &verdict);
+            return render(ui_user, &draft, StatusCode::BAD_REQUEST, &verdict);
         }
     };
-    let doing = match wanted {
+    let deploy_mode = match action {
         "deploy" => DeployMode::Apply,
         _ => DeployMode::DryRun,
     };
-    let (plan, placed) = match stack_name(&draft.name) {
-        Ok(_) => deploy(visitor, stack, draft.prunes, doing).await,
-        Err(why) => (Vec::new(), Err(bad(format!("invalid stack name: {why}")))),
+    let (plan, deployed) = match stack_name(&draft.name) {
+        Ok(_) => deploy(ui_user, stack, draft.prunes, deploy_mode).await,
+        Err(why) => (
+            Vec::new(),
+            Err(bad_request(format!("invalid stack name: {why}"))),
+        ),
     };
-    if placed.is_ok() && doing == DeployMode::Apply {
+    if deployed.is_ok() && deploy_mode == DeployMode::Apply {
         let list = format!("{}?stack={}", path(&["services"]), encode(&draft.name));
         return reply::redirect(&list);
     }
-    let status = placed.as_ref().err().map_or(StatusCode::OK, |it| it.status);
+    let status = deployed
+        .as_ref()
+        .err()
+        .map_or(StatusCode::OK, |it| it.status);
     let verdict = CheckResult {
         findings,
-        refusal: placed.err(),
+        refusal: deployed.err(),
         plan: Some(plan),
     };
-    render(visitor, &draft, status, &verdict)
+    render(ui_user, &draft, status, &verdict)
 }
 
 /// Deploys the stack or runs a dry run. Returns the progress lines and the result.
 async fn deploy(
-    visitor: &UiUser,
+    ui_user: &UiUser,
     stack: Stack,
     prunes: bool,
-    doing: DeployMode,
+    deploy_mode: DeployMode,
 ) -> (Vec<String>, Result<(), Refusal>) {
-    let client = visitor.insider.client();
-    let heard = ProgressLog::default();
-    let order = DeployOptions {
+    let client = ui_user.api_client.client();
+    let progress_log = ProgressLog::default();
+    let deploy_options = DeployOptions {
         client: &client,
         // A dry run need not wait for registries.
-        resolve: match doing {
+        resolve: match deploy_mode {
             DeployMode::Apply => ResolvePolicy::Always,
             DeployMode::DryRun => ResolvePolicy::Never,
         },
         logins: Vec::new(),
         prunes,
     };
-    let mut journal = ChangeLog::new(&heard, doing, false);
-    let placed = place(&order, stack, &mut journal).await;
-    let placed = placed.map(drop).map_err(|error| match error {
+    let mut journal = ChangeLog::new(&progress_log, deploy_mode, false);
+    let deployed = place(&deploy_options, stack, &mut journal).await;
+    let deployed = deployed.map(drop).map_err(|error| match error {
         DeployError::Client(error) => error.into(),
-        error => bad(error.to_string()),
+        error => bad_request(error.to_string()),
     });
-    (heard.lines(), placed)
+    (progress_log.lines(), deployed)
 }
 
-const fn bad(message: String) -> Refusal {
+const fn bad_request(message: String) -> Refusal {
     Refusal {
         status: StatusCode::BAD_REQUEST,
         message,
@@ -242,14 +248,14 @@ impl Reporter for ProgressLog {
 }
 
 fn render(
-    visitor: &UiUser,
+    ui_user: &UiUser,
     draft: &Draft,
     status: StatusCode,
     verdict: &CheckResult,
 ) -> Response<Body> {
     let body = html! {
         form.compose method="post" {
-            input type="hidden" name="token" value=(visitor.token);
+            input type="hidden" name="token" value=(ui_user.token);
             label { "Stack " input name="stack" required value=(draft.name) autocomplete="off"; }
             label for="file" { "Compose file" }
             textarea #file name="file" rows="24" spellcheck="false" required { "\n" (draft.file) }
@@ -266,20 +272,20 @@ fn render(
             }
             div.buttons {
                 button name="do" value="plan" { "Preview" }
-                @if verdict.can_be_made() { button.main name="do" value="deploy" { "Deploy" } }
+                @if verdict.can_apply() { button.main name="do" value="deploy" { "Deploy" } }
             }
         }
         script type="module" src=(COMPOSE.href()) {}
         (done(verdict))
         p { a href=(path(&["stacks"])) { "Back to stacks" } }
     };
-    let body = html! { (naming_hint(visitor)) (body) };
-    Layout::of(visitor, "Deploy a stack").answer(status, body)
+    let body = html! { (naming_hint(ui_user)) (body) };
+    Layout::of(ui_user, "Deploy a stack").answer(status, body)
 }
 
 impl CheckResult {
     /// Returns whether to offer the deploy button, which requires a successful dry run.
-    fn can_be_made(&self) -> bool {
+    fn can_apply(&self) -> bool {
         self.plan.is_some() && self.refusal.is_none()
     }
 }

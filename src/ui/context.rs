@@ -138,44 +138,44 @@ impl ViewContext {
 
     /// Captures the current context. `memory` is the subscriber's cache.
     pub(crate) async fn now(
-        insider: &InProcessClient,
+        api_client: &InProcessClient,
         (view, query): (&View, &Query),
         memory: &mut NodeDataCache,
     ) -> Self {
         let report = match view {
-            View::Overview => insider.status().await,
+            View::Overview => api_client.status().await,
             _ => StatusReport::default(),
         };
         let NodeDataCache { usage, routes } = memory;
         let ((), routes) = tokio::join!(
-            usage.refresh(insider, view, query),
-            routes.fetch(insider, view)
+            usage.refresh(api_client, view, query),
+            routes.fetch(api_client, view)
         );
-        let state = insider.state();
+        let state = api_client.state();
         Self {
-            consensus: insider.consensus(),
+            consensus: api_client.consensus(),
             data: ViewData {
                 report,
-                explanations: explanations(insider, &state, view).await,
+                explanations: explanations(api_client, &state, view).await,
                 load: usage.load.clone(),
                 images: usage.images.clone(),
                 volumes: usage.volumes.clone(),
                 routes,
                 ..ViewData::default()
             },
-            now: insider.now(),
-            role: insider.role(),
-            namespaces: insider.namespaces().cloned(),
+            now: api_client.now(),
+            role: api_client.role(),
+            namespaces: api_client.namespaces().cloned(),
             query: query.clone(),
             state,
         }
     }
 
     /// Like `now`, but with the feed's initial lines, which only the first rendering needs.
-    pub(crate) async fn begin(insider: &InProcessClient, looks: (&View, &Query)) -> Self {
-        let mut ctx = Self::now(insider, looks, &mut NodeDataCache::default()).await;
+    pub(crate) async fn begin(api_client: &InProcessClient, looks: (&View, &Query)) -> Self {
+        let mut ctx = Self::now(api_client, looks, &mut NodeDataCache::default()).await;
         if let Some(feed) = Feed::of(looks.0, &ctx.state, looks.1) {
-            (ctx.data.log, ctx.data.events) = feed.begin(insider).await;
+            (ctx.data.log, ctx.data.events) = feed.begin(api_client).await;
         }
         ctx
     }
@@ -183,12 +183,12 @@ impl ViewContext {
 
 impl UsageCache {
     /// Queries the nodes for the data that the view needs, if the cache has expired.
-    async fn refresh(&mut self, insider: &InProcessClient, view: &View, query: &Query) {
+    async fn refresh(&mut self, api_client: &InProcessClient, view: &View, query: &Query) {
         let Some(deadline) = self.schedule.due() else {
             return;
         };
-        let client = insider.client().with_deadline(deadline);
-        let state = insider.state();
+        let client = api_client.client().with_deadline(deadline);
+        let state = api_client.state();
         // The parameter that selects the object to query, and that object's creation time.
         let about = match view {
             View::Overview => Some(("nodes", "1", state.cluster().map(|it| it.meta))),
@@ -207,21 +207,21 @@ impl UsageCache {
             _ => None,
         };
         if let Some((kind, name, Some(meta))) = about {
-            let length = Span::requested(query).back_to(meta.created_at, insider.now());
+            let length = Span::requested(query).range_since(meta.created_at, api_client.now());
             let since = format!("{}s", length.to_std().as_secs());
             let query = [(kind, name), ("since", since.as_str())];
             let report = client.get(&target(&["swarmr", "v1", "load"], &query)).await;
-            self.load = Some(Arc::new(report.map_err(why)));
+            self.load = Some(Arc::new(report.map_err(error_message)));
         }
-        if *view == View::Images && insider.namespaces().is_none() {
+        if *view == View::Images && api_client.namespaces().is_none() {
             let images = client.get(&target(&["swarmr", "v1", "images"], &[])).await;
-            self.images = Some(Arc::new(images.map_err(why)));
+            self.images = Some(Arc::new(images.map_err(error_message)));
         }
         if *view == View::Volumes {
             let volumes = client
                 .get(&target(&["swarmr", "v1", "volumes"], &[("size", "1")]))
                 .await;
-            self.volumes = Some(Arc::new(volumes.map_err(why)));
+            self.volumes = Some(Arc::new(volumes.map_err(error_message)));
         }
         if let View::Volume(name) = view {
             let request = target(&["swarmr", "v1", "volumes", name], &[("size", "1")]);
@@ -229,7 +229,7 @@ impl UsageCache {
                 volumes: vec![volume],
                 errors: Vec::new(),
             });
-            self.volumes = Some(Arc::new(volumes.map_err(why)));
+            self.volumes = Some(Arc::new(volumes.map_err(error_message)));
         }
         let was_slow = self.load.as_ref().is_some_and(|it| it.is_err())
             || self.volumes.as_ref().is_some_and(|it| it.is_err())
@@ -238,7 +238,7 @@ impl UsageCache {
     }
 }
 
-pub(crate) fn why(error: impl Into<Refusal>) -> String {
+pub(crate) fn error_message(error: impl Into<Refusal>) -> String {
     error.into().message
 }
 
@@ -265,32 +265,36 @@ impl Span {
     }
 
     /// Returns the time range to show if the data starts at `first`.
-    pub(crate) fn back_to(self, first: Timestamp, now: Timestamp) -> Nanos {
+    pub(crate) fn range_since(self, first: Timestamp, now: Timestamp) -> Nanos {
         (now - first).clamp(MIN_CHART_RANGE, self.length())
     }
 }
 
-async fn explanations(insider: &InProcessClient, state: &State, view: &View) -> Vec<Explanation> {
+async fn explanations(
+    api_client: &InProcessClient,
+    state: &State,
+    view: &View,
+) -> Vec<Explanation> {
     let services: Vec<&Arc<Service>> = match view {
         View::Service(name) => state.find_service(name).into_iter().collect(),
         View::Waiting => state.services().collect(),
         _ => Vec::new(),
     };
-    let has_more_to_say = |service: &&Arc<Service>| {
+    let needs_explanation = |service: &&Arc<Service>| {
         let scales = service.spec.autoscale().is_some() && *view != View::Waiting;
-        scales || waits(state, service)
+        scales || is_waiting(state, service)
     };
-    let services = services.into_iter().filter(has_more_to_say);
+    let services = services.into_iter().filter(needs_explanation);
     let mut explained = Vec::new();
     for service in services.take(MAX_EXPLAINED) {
-        explained.push(shortened(insider.explain(state, service).await));
+        explained.push(shortened(api_client.explain(state, service).await));
     }
     explained
 }
 
 /// Returns whether a service has anything to explain. Explaining is costly, because it checks every
 /// node.
-fn waits(state: &State, service: &Service) -> bool {
+fn is_waiting(state: &State, service: &Service) -> bool {
     let rollout = service.rollout.as_ref();
     let mut tasks = state.tasks_of(service.id);
     rollout.is_some_and(|rollout| rollout.is_unfinished())

@@ -13,7 +13,7 @@ use crate::view::View;
 use crate::{feed, live, reply};
 
 /// Views that start a new group in the navigation.
-const APART: [View; 2] = [View::Networks, View::Logs];
+const NAV_GROUP_STARTS: [View; 2] = [View::Networks, View::Logs];
 
 pub(crate) struct Layout<'a> {
     visitor: Option<&'a UiUser>,
@@ -37,7 +37,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Creates a layout for a user who is not signed in.
-    pub(crate) const fn for_strangers(title: &'a str) -> Self {
+    pub(crate) const fn anonymous(title: &'a str) -> Self {
         Self {
             visitor: None,
             title,
@@ -48,15 +48,15 @@ impl<'a> Layout<'a> {
     }
 
     pub(crate) fn answer(&self, status: StatusCode, body: Markup) -> Response<Body> {
-        reply::html(status, self.around(body))
+        reply::html(status, self.wrap_body(body))
     }
 
     /// Responds with a page whose script injects styles that carry `nonce`.
-    pub(crate) fn answer_with_styles(&self, body: Markup, nonce: &str) -> Response<Body> {
-        reply::html_with_styles(self.around(body), nonce)
+    pub(crate) fn respond_with_styles(&self, body: Markup, nonce: &str) -> Response<Body> {
+        reply::html_with_styles(self.wrap_body(body), nonce)
     }
 
-    fn around(&self, body: Markup) -> Markup {
+    fn wrap_body(&self, body: Markup) -> Markup {
         html! {
             (DOCTYPE)
             html lang="en" {
@@ -97,8 +97,8 @@ impl<'a> Layout<'a> {
                 // On narrow screens, the elements below are hidden until this is opened.
                 details { summary { "Menu" } }
                 nav aria-label="Views" {
-                    @for (words, parts, view) in View::main(visitor.insider.namespaces().is_some()) {
-                        a.apart[APART.contains(&view)] href=(path(parts)) aria-current=[self.mark(&view)] {
+                    @for (words, parts, view) in View::main(visitor.api_client.namespaces().is_some()) {
+                        a.apart[NAV_GROUP_STARTS.contains(&view)] href=(path(parts)) aria-current=[self.aria_current(&view)] {
                             (words)
                         }
                     }
@@ -106,11 +106,11 @@ impl<'a> Layout<'a> {
                 div.visitor {
                     p {
                         "Signed in as "
-                        @match visitor.insider.user_name() {
-                            Some(name) => { (name) " (" (visitor.insider.role()) ")" }
-                            None => (visitor.insider.role()),
+                        @match visitor.api_client.user_name() {
+                            Some(name) => { (name) " (" (visitor.api_client.role()) ")" }
+                            None => (visitor.api_client.role()),
                         }
-                        @if let Some(roles) = visitor.insider.namespaces() {
+                        @if let Some(roles) = visitor.api_client.namespaces() {
                             " in "
                             @match roles.0.first_key_value() {
                                 Some((only, _)) if roles.0.len() == 1 => (only),
@@ -130,7 +130,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns `aria-current` for a navigation entry, if it is the current view or its parent.
-    fn mark(&self, view: &View) -> Option<&'static str> {
+    fn aria_current(&self, view: &View) -> Option<&'static str> {
         let shown = self.view?;
         let above = match shown {
             View::Waiting => View::Overview,
@@ -150,15 +150,15 @@ impl<'a> Layout<'a> {
 /// Renders a view in the layout. The script then keeps it up to date.
 pub(crate) fn show(
     visitor: &UiUser,
-    visit: &UiRequest,
+    ui_request: &UiRequest,
     view: &View,
     rendered: &RenderedView,
 ) -> Response<Body> {
     let changes = !rendered.parts.is_empty();
     let frame = Layout {
         view: Some(view),
-        live: changes.then(|| live::href(visit, rendered)),
-        feed: rendered.feed.as_ref().map(|_| feed::href(visit)),
+        live: changes.then(|| live::href(ui_request, rendered)),
+        feed: rendered.feed.as_ref().map(|_| feed::href(ui_request)),
         ..Layout::of(visitor, &rendered.title)
     };
     let body = html! {
@@ -178,7 +178,7 @@ pub(crate) fn parts(rendered: &RenderedView) -> Markup {
 
 /// Tells a user of namespaces how to name a new object.
 pub(crate) fn naming_hint(visitor: &UiUser) -> Markup {
-    let roles = visitor.insider.namespaces();
+    let roles = visitor.api_client.namespaces();
     let names = roles.into_iter().flat_map(|roles| roles.0.keys());
     let prefixes: Vec<&String> = names.filter(|name| *name != DEFAULT).collect();
     html! {

@@ -57,17 +57,17 @@ const RESERVED: usize = 16;
 /// The web UI's handler, to which the API server passes browser requests.
 #[derive(Debug)]
 pub struct WebUi {
-    gate: Arc<Authenticator>,
+    authenticator: Arc<Authenticator>,
     /// Limits concurrent streaming responses.
-    places: Arc<Semaphore>,
+    stream_permits: Arc<Semaphore>,
     shells: Arc<Semaphore>,
 }
 
 impl Default for WebUi {
     fn default() -> Self {
         Self {
-            gate: Arc::new(Authenticator::new()),
-            places: Arc::new(Semaphore::new(live::MAX_STREAMS)),
+            authenticator: Arc::new(Authenticator::new()),
+            stream_permits: Arc::new(Semaphore::new(live::MAX_STREAMS)),
             shells: Arc::new(Semaphore::new(shell::SHELLS_MAX)),
         }
     }
@@ -76,41 +76,43 @@ impl Default for WebUi {
 #[async_trait]
 impl UiHandler for WebUi {
     fn invite(&self, invitation: Invitation, now: Timestamp) -> String {
-        self.gate.invite(invitation, now)
+        self.authenticator.invite(invitation, now)
     }
 
     fn has_guests(&self, now: Timestamp) -> bool {
-        self.gate.has_guests(now)
+        self.authenticator.has_guests(now)
     }
 
-    fn knows(&self, visit: &UiRequest) -> bool {
-        self.gate.visitor(visit).is_some()
+    fn knows(&self, ui_request: &UiRequest) -> bool {
+        self.authenticator.ui_user(ui_request).is_some()
     }
 
-    async fn answer(&self, visit: UiRequest) -> Response<Body> {
-        let parts = segments(&visit.path);
+    async fn answer(&self, ui_request: UiRequest) -> Response<Body> {
+        let parts = segments(&ui_request.path);
         let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
-        let gate = &*self.gate;
-        let parts = match (visit.method.as_str(), parts.as_slice()) {
+        let authenticator = &*self.authenticator;
+        let parts = match (ui_request.method.as_str(), parts.as_slice()) {
             (_, []) => return layout::home(),
-            ("GET", ["page", "login"]) => return login::confirm(gate, &visit),
-            ("POST", ["page", "login"]) => return login::sign_in(gate, &visit).await,
+            ("GET", ["page", "login"]) => return login::confirm(authenticator, &ui_request),
+            ("POST", ["page", "login"]) => return login::sign_in(authenticator, &ui_request).await,
             (_, ["page", parts @ ..]) => parts,
-            _ => return login::unauthenticated(&visit, StatusCode::NOT_FOUND),
+            _ => return login::unauthenticated(&ui_request, StatusCode::NOT_FOUND),
         };
         if let [name] = parts
             && let Some(asset) = asset::find(name)
         {
             return asset.answer();
         }
-        let Some(visitor) = gate.visitor(&visit) else {
-            return login::unauthenticated(&visit, StatusCode::UNAUTHORIZED);
+        let Some(ui_user) = authenticator.ui_user(&ui_request) else {
+            return login::unauthenticated(&ui_request, StatusCode::UNAUTHORIZED);
         };
-        match visit.method.as_str() {
-            "GET" => self.handle_get(&visitor, visit, parts).await,
-            "POST" if !Authenticator::is_own_form(&visit, &visitor) => login::forged(),
-            "POST" => self.handle_form(&visitor, &visit, parts).await,
-            _ => missing(&visitor, "The web UI supports only GET and POST requests."),
+        match ui_request.method.as_str() {
+            "GET" => self.handle_get(&ui_user, ui_request, parts).await,
+            "POST" if !Authenticator::passes_csrf_check(&ui_request, &ui_user) => {
+                login::csrf_failure()
+            }
+            "POST" => self.handle_form(&ui_user, &ui_request, parts).await,
+            _ => missing(&ui_user, "The web UI supports only GET and POST requests."),
         }
     }
 }
@@ -119,167 +121,177 @@ impl WebUi {
     /// Handles a `GET`: a view, a stream of its updates, or a confirmation page.
     async fn handle_get(
         &self,
-        visitor: &UiUser,
-        visit: UiRequest,
+        ui_user: &UiUser,
+        ui_request: UiRequest,
         parts: &[&str],
     ) -> Response<Body> {
         match parts {
-            ["live" | "feed"] => return self.follow(visitor, visit),
-            ["tasks", task, "shell", rest @ ..] => return self.shell(visitor, visit, task, rest),
-            ["logs", "download"] => return self.download(visitor, &visit.query).await,
-            ["stacks", "deploy"] => return compose::show(visitor, &visit.query),
-            ["new", "service"] => return form::show(visitor, None),
+            ["live" | "feed"] => return self.follow(ui_user, ui_request),
+            ["tasks", task, "shell", rest @ ..] => {
+                return self.shell(ui_user, ui_request, task, rest);
+            }
+            ["logs", "download"] => return self.download(ui_user, &ui_request.query).await,
+            ["stacks", "deploy"] => return compose::show(ui_user, &ui_request.query),
+            ["new", "service"] => return form::show(ui_user, None),
             ["services", name, "edit"] => {
-                return match visitor.insider.state().find_service(name) {
-                    Ok(service) => form::show(visitor, Some(service)),
-                    Err(error) => missing(visitor, &error.to_string()),
+                return match ui_user.api_client.state().find_service(name) {
+                    Ok(service) => form::show(ui_user, Some(service)),
+                    Err(error) => missing(ui_user, &error.to_string()),
                 };
             }
-            ["volumes", name, word] if *word == VolumeChange::Backup.word() => {
-                return match find_volume(&visitor.insider.state(), name) {
-                    Ok(name) => backup::show(visitor, name),
-                    Err(error) => missing(visitor, &error.to_string()),
+            ["volumes", name, path_segment]
+                if *path_segment == VolumeChange::Backup.path_segment() =>
+            {
+                return match find_volume(&ui_user.api_client.state(), name) {
+                    Ok(name) => backup::show(ui_user, name),
+                    Err(error) => missing(ui_user, &error.to_string()),
                 };
             }
-            ["find"] => return search::answer(visitor, &visit.query),
+            ["find"] => return search::answer(ui_user, &ui_request.query),
             _ => {}
         }
         if let Some(form) = object::parse(parts) {
-            return object::respond(visitor, form, None).await;
+            return object::respond(ui_user, form, None).await;
         }
         if let Some(view) = View::parse(parts) {
-            let ctx = ViewContext::begin(&visitor.insider, (&view, &visit.query)).await;
+            let ctx = ViewContext::begin(&ui_user.api_client, (&view, &ui_request.query)).await;
             return match compute::run(|| view.render(&ctx)).await {
-                Ok(rendered) => layout::show(visitor, &visit, &view, &rendered),
-                Err(error) => missing(visitor, &error.to_string()),
+                Ok(rendered) => layout::show(ui_user, &ui_request, &view, &rendered),
+                Err(error) => missing(ui_user, &error.to_string()),
             };
         }
-        match pending_change(visitor, &visit.query, parts) {
-            Ok(Some(plan)) => change::show_confirmation(visitor, &plan).await,
-            Ok(None) => missing(visitor, "There is no such page."),
-            Err(error) => missing(visitor, &error.to_string()),
+        match pending_change(ui_user, &ui_request.query, parts) {
+            Ok(Some(plan)) => change::show_confirmation(ui_user, &plan).await,
+            Ok(None) => missing(ui_user, "There is no such page."),
+            Err(error) => missing(ui_user, &error.to_string()),
         }
     }
 
     /// Handles a form that has passed the CSRF check.
     async fn handle_form(
         &self,
-        visitor: &UiUser,
-        visit: &UiRequest,
+        ui_user: &UiUser,
+        ui_request: &UiRequest,
         parts: &[&str],
     ) -> Response<Body> {
         match parts {
-            ["logout"] => return login::sign_out(&self.gate, visit).await,
-            ["stacks", "deploy"] => return compose::submit(visitor, &visit.form).await,
-            ["new", "service"] => return form::submit(visitor, None, &visit.form).await,
+            ["logout"] => return login::sign_out(&self.authenticator, ui_request).await,
+            ["stacks", "deploy"] => return compose::submit(ui_user, &ui_request.form).await,
+            ["new", "service"] => return form::submit(ui_user, None, &ui_request.form).await,
             ["services", name, "edit"] => {
-                let service = visitor.insider.state().find_service(name).cloned();
+                let service = ui_user.api_client.state().find_service(name).cloned();
                 return match service {
-                    Ok(service) => form::submit(visitor, Some(&service), &visit.form).await,
-                    Err(error) => missing(visitor, &error.to_string()),
+                    Ok(service) => form::submit(ui_user, Some(&service), &ui_request.form).await,
+                    Err(error) => missing(ui_user, &error.to_string()),
                 };
             }
-            ["volumes", name, word] if *word == VolumeChange::Backup.word() => {
-                return match acquire(&self.places, visitor.insider.role()) {
-                    Some(place) => backup::download(visitor, name, &visit.form, place).await,
-                    None => full(visitor, "streams", live::MAX_STREAMS),
+            ["volumes", name, path_segment]
+                if *path_segment == VolumeChange::Backup.path_segment() =>
+            {
+                return match acquire(&self.stream_permits, ui_user.api_client.role()) {
+                    Some(permit) => backup::download(ui_user, name, &ui_request.form, permit).await,
+                    None => full(ui_user, "streams", live::MAX_STREAMS),
                 };
             }
             _ => {}
         }
         if let Some(form) = object::parse(parts) {
-            return object::respond(visitor, form, Some(&visit.form)).await;
+            return object::respond(ui_user, form, Some(&ui_request.form)).await;
         }
-        match pending_change(visitor, &visit.form, parts) {
-            Ok(Some(plan)) => change::apply(visitor, visit, plan).await,
-            Ok(None) => missing(visitor, "There is no such action."),
-            Err(error) => missing(visitor, &error.to_string()),
+        match pending_change(ui_user, &ui_request.form, parts) {
+            Ok(Some(plan)) => change::apply(ui_user, ui_request, plan).await,
+            Ok(None) => missing(ui_user, "There is no such action."),
+            Err(error) => missing(ui_user, &error.to_string()),
         }
     }
 
     /// Streams a view's live updates or its feed.
-    fn follow(&self, visitor: &UiUser, visit: UiRequest) -> Response<Body> {
-        let of = visit.query.get("of").unwrap_or_default();
+    fn follow(&self, ui_user: &UiUser, ui_request: UiRequest) -> Response<Body> {
+        let of = ui_request.query.get("of").unwrap_or_default();
         let (path, query) = of.split_once('?').unwrap_or((of, ""));
         let path = segments(path);
         let query = Query::parse(Some(query));
         let path: Vec<&str> = path.iter().skip(1).map(String::as_str).collect();
         let Some(view) = View::parse(&path) else {
-            return missing(visitor, "There is no such view.");
+            return missing(ui_user, "There is no such view.");
         };
-        let Some(place) = acquire(&self.places, visitor.insider.role()) else {
-            return full(visitor, "streams", live::MAX_STREAMS);
+        let Some(permit) = acquire(&self.stream_permits, ui_user.api_client.role()) else {
+            return full(ui_user, "streams", live::MAX_STREAMS);
         };
-        let gate = self.gate.clone();
-        if visit.path.ends_with("live") {
-            return live::follow(gate, visitor, visit, (view, query), place);
+        let authenticator = self.authenticator.clone();
+        if ui_request.path.ends_with("live") {
+            return live::follow(authenticator, ui_user, ui_request, (view, query), permit);
         }
-        match Feed::of(&view, &visitor.insider.state(), &query) {
-            Some(feed) => feed::follow(gate, visitor, visit, &feed, place),
-            None => missing(visitor, "This view has no log or event stream."),
+        match Feed::of(&view, &ui_user.api_client.state(), &query) {
+            Some(feed) => feed::follow(authenticator, ui_user, ui_request, &feed, permit),
+            None => missing(ui_user, "This view has no log or event stream."),
         }
     }
 
-    async fn download(&self, visitor: &UiUser, query: &Query) -> Response<Body> {
-        match acquire(&self.places, visitor.insider.role()) {
-            Some(place) => feed::download(visitor, query, place).await,
-            None => full(visitor, "streams", live::MAX_STREAMS),
+    async fn download(&self, ui_user: &UiUser, query: &Query) -> Response<Body> {
+        match acquire(&self.stream_permits, ui_user.api_client.role()) {
+            Some(permit) => feed::download(ui_user, query, permit).await,
+            None => full(ui_user, "streams", live::MAX_STREAMS),
         }
     }
 
     /// Serves the terminal page or its WebSocket.
     fn shell(
         &self,
-        visitor: &UiUser,
-        visit: UiRequest,
+        ui_user: &UiUser,
+        ui_request: UiRequest,
         task: &str,
         rest: &[&str],
     ) -> Response<Body> {
-        let state = visitor.insider.state();
+        let state = ui_user.api_client.state();
         let task = match state.find_task(task) {
             Ok(task) => task,
-            Err(error) => return missing(visitor, &error.to_string()),
+            Err(error) => return missing(ui_user, &error.to_string()),
         };
-        match (rest, acquire(&self.shells, visitor.insider.role())) {
-            ([], _) => shell::show(visitor, task, &visit.query),
-            (["stream"], Some(place)) => {
-                shell::open(self.gate.clone(), visitor, visit, task, place)
-            }
-            (["stream"], None) => full(visitor, "shells", shell::SHELLS_MAX),
-            _ => missing(visitor, "There is no such page."),
+        match (rest, acquire(&self.shells, ui_user.api_client.role())) {
+            ([], _) => shell::show(ui_user, task, &ui_request.query),
+            (["stream"], Some(permit)) => shell::open(
+                self.authenticator.clone(),
+                ui_user,
+                ui_request,
+                task,
+                permit,
+            ),
+            (["stream"], None) => full(ui_user, "shells", shell::SHELLS_MAX),
+            _ => missing(ui_user, "There is no such page."),
         }
     }
 }
 
 /// Builds the change that a path describes.
 fn pending_change(
-    visitor: &UiUser,
+    ui_user: &UiUser,
     params: &Query,
     parts: &[&str],
 ) -> Result<Option<change::PendingChange>, FindError> {
-    let state = visitor.insider.state();
+    let state = ui_user.api_client.state();
     match parts {
-        [kind, name, word] => change::from_path(&state, [kind, name, word], params),
+        [kind, name, path_segment] => change::from_path(&state, [kind, name, path_segment], params),
         _ => Ok(None),
     }
 }
 
-fn missing(visitor: &UiUser, why: &str) -> Response<Body> {
+fn missing(ui_user: &UiUser, why: &str) -> Response<Body> {
     let body = html! { p { (why) } };
-    Layout::of(visitor, "Not found").answer(StatusCode::NOT_FOUND, body)
+    Layout::of(ui_user, "Not found").answer(StatusCode::NOT_FOUND, body)
 }
 
-fn acquire(places: &Arc<Semaphore>, role: ClientRole) -> Option<OwnedSemaphorePermit> {
-    let may = role == ClientRole::Admin || places.available_permits() > RESERVED;
-    may.then(|| places.clone().try_acquire_owned().ok())?
+fn acquire(stream_permits: &Arc<Semaphore>, role: ClientRole) -> Option<OwnedSemaphorePermit> {
+    let may = role == ClientRole::Admin || stream_permits.available_permits() > RESERVED;
+    may.then(|| stream_permits.clone().try_acquire_owned().ok())?
 }
 
-fn full(visitor: &UiUser, what: &str, limit: usize) -> Response<Body> {
+fn full(ui_user: &UiUser, what: &str, limit: usize) -> Response<Body> {
     let why = format!(
         "This manager has too many open {what}: the limit is {limit}, of which {RESERVED} are reserved for admins. Try again later."
     );
     let body = html! { p { (why) } };
-    Layout::of(visitor, "Temporarily unavailable").answer(StatusCode::SERVICE_UNAVAILABLE, body)
+    Layout::of(ui_user, "Temporarily unavailable").answer(StatusCode::SERVICE_UNAVAILABLE, body)
 }
 
 #[deprecated(note = "use `WebUi`")]

@@ -28,28 +28,28 @@ use crate::view::View;
 
 /// Maximum number of concurrent streams. Further browsers get only the initial page.
 pub(crate) const MAX_STREAMS: usize = 200;
-/// Rendering for all browsers together uses at most about 1/`SHARE` of one CPU.
-const SHARE: u32 = 5;
+/// Rendering for all browsers together uses at most about 1/`CPU_SHARE_DIVISOR` of one CPU.
+const CPU_SHARE_DIVISOR: u32 = 5;
 /// Lower bound of the average delay, which limits each browser to about three updates per second.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(300);
+const MIN_PAUSE: Duration = Duration::from_millis(300);
 /// Upper bound of the average delay between a change and its update.
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// Assumed rendering time until one has been measured.
-const FIRST_GUESS: Duration = Duration::from_millis(5);
+const INITIAL_RENDER_TIME: Duration = Duration::from_millis(5);
 /// Interval for rendering without a state change, because displayed ages still change.
 const REFRESH: Duration = Duration::from_secs(10);
 
 /// Returns the URL of the update stream for a browser that already shows `rendered`.
-pub(crate) fn href(visit: &UiRequest, rendered: &RenderedView) -> String {
-    let view = encode(&visit.target);
-    let seen = digest(&marks(rendered));
+pub(crate) fn href(ui_request: &UiRequest, rendered: &RenderedView) -> String {
+    let view = encode(&ui_request.target);
+    let seen = digest(&part_digests(rendered));
     format!("{}?of={view}&seen={seen}", path(&["live"]))
 }
 
 /// A part's ID and the hash of its content.
 type PartDigest = (String, u64);
 
-fn marks(rendered: &RenderedView) -> Vec<PartDigest> {
+fn part_digests(rendered: &RenderedView) -> Vec<PartDigest> {
     let parts = rendered.parts.iter();
     parts
         .map(|part| (part.id.clone(), digest(&part.markup.0)))
@@ -64,8 +64,8 @@ pub(crate) fn digest(of: &impl Hash) -> u64 {
 
 /// The state of one browser's subscription to a view.
 struct Live {
-    gate: Arc<Authenticator>,
-    visit: UiRequest,
+    authenticator: Arc<Authenticator>,
+    ui_request: UiRequest,
     view: View,
     query: Query,
     states: watch::Receiver<Arc<State>>,
@@ -74,36 +74,36 @@ struct Live {
     has: Option<Vec<PartDigest>>,
     /// Average delay between a change and the next rendering.
     pause: Duration,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 }
 
 /// Streams updates until the browser disconnects, the session ends or the server shuts down.
 pub(crate) fn follow(
-    gate: Arc<Authenticator>,
-    visitor: &UiUser,
-    visit: UiRequest,
+    authenticator: Arc<Authenticator>,
+    ui_user: &UiUser,
+    ui_request: UiRequest,
     (view, query): (View, Query),
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) -> Response<Body> {
     let live = Live {
-        gate,
-        states: visitor.insider.states(),
-        visit,
+        authenticator,
+        states: ui_user.api_client.states(),
+        ui_request,
         view,
         query,
         memory: NodeDataCache::default(),
         has: None,
-        pause: pause(followers(&place), FIRST_GUESS),
-        place,
+        pause: pause(open_streams(&permit), INITIAL_RENDER_TIME),
+        permit,
     };
-    let shutdown = visitor.insider.shutdown().cancelled_owned();
+    let shutdown = ui_user.api_client.shutdown().cancelled_owned();
     let events = stream::unfold(Some(live), |live| async move {
         let mut live = live?;
         let events = live.next().await;
         let continues = events.is_some();
         // No events means that the object is gone or access was revoked. Make the browser reload
         // the page, which shows the reason.
-        let events = events.unwrap_or_else(over);
+        let events = events.unwrap_or_else(end_event);
         Some((events, continues.then_some(live)))
     });
     let events = events.take_until(Box::pin(shutdown));
@@ -124,24 +124,24 @@ impl Live {
         }
         // All subscribers wake at once, so add jitter to spread out their rendering.
         sleep(self.pause.mul_f64(2.0 * rand::random::<f64>())).await;
-        let visitor = self.gate.visitor(&self.visit)?;
+        let ui_user = self.authenticator.ui_user(&self.ui_request)?;
         let view = &self.view;
         let query = &self.query;
         let memory = &mut self.memory;
         let drawn = async {
-            let ctx = ViewContext::now(&visitor.insider, (view, query), memory).await;
+            let ctx = ViewContext::now(&ui_user.api_client, (view, query), memory).await;
             compute::run(|| view.render(&ctx)).await
         };
-        let (rendered, took) = measured(drawn).await;
+        let (rendered, took) = with_poll_time(drawn).await;
         let rendered = rendered.ok()?;
-        self.pause = pause(followers(&self.place), took);
-        let marks = marks(&rendered);
+        self.pause = pause(open_streams(&self.permit), took);
+        let part_digests = part_digests(&rendered);
         let update = match &self.has {
-            None if seen(&self.visit) == Some(digest(&marks)) => String::new(),
-            None => all(&rendered, &marks),
-            Some(has) => changes(has, &marks, &rendered),
+            None if seen(&self.ui_request) == Some(digest(&part_digests)) => String::new(),
+            None => all(&rendered, &part_digests),
+            Some(has) => changes(has, &part_digests, &rendered),
         };
-        self.has = Some(marks);
+        self.has = Some(part_digests);
         Some(if update.is_empty() {
             ":\n\n".to_owned()
         } else {
@@ -151,7 +151,7 @@ impl Live {
 }
 
 /// Runs a future and returns its output and the time spent polling it, which excludes waiting.
-async fn measured<T>(work: impl Future<Output = T>) -> (T, Duration) {
+async fn with_poll_time<T>(work: impl Future<Output = T>) -> (T, Duration) {
     let mut work = pin!(work);
     let mut took = Duration::ZERO;
     let done = poll_fn(|context| {
@@ -164,58 +164,63 @@ async fn measured<T>(work: impl Future<Output = T>) -> (T, Duration) {
     (done, took)
 }
 
-fn followers(place: &OwnedSemaphorePermit) -> usize {
-    MAX_STREAMS.saturating_sub(place.semaphore().available_permits())
+fn open_streams(permit: &OwnedSemaphorePermit) -> usize {
+    MAX_STREAMS.saturating_sub(permit.semaphore().available_permits())
 }
 
 /// Returns the average delay before the next rendering, given the number of subscribers and the
 /// rendering time.
-fn pause(followers: usize, took: Duration) -> Duration {
-    let followers = u32::try_from(followers).unwrap_or(u32::MAX);
-    let pause = took.saturating_mul(SHARE).saturating_mul(followers);
-    pause.clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+fn pause(open_streams: usize, took: Duration) -> Duration {
+    let open_streams = u32::try_from(open_streams).unwrap_or(u32::MAX);
+    let pause = took
+        .saturating_mul(CPU_SHARE_DIVISOR)
+        .saturating_mul(open_streams);
+    pause.clamp(MIN_PAUSE, MAX_PAUSE)
 }
 
 /// Returns the digest of what the browser shows. After a reconnect, it is the last event's ID.
-fn seen(visit: &UiRequest) -> Option<u64> {
-    let last = visit.headers.get("last-event-id");
+fn seen(ui_request: &UiRequest) -> Option<u64> {
+    let last = ui_request.headers.get("last-event-id");
     let last = last.and_then(|id| id.to_str().ok());
-    last.or_else(|| visit.query.get("seen"))?.parse().ok()
+    last.or_else(|| ui_request.query.get("seen"))?.parse().ok()
 }
 
-fn changes(has: &[PartDigest], marks: &[PartDigest], rendered: &RenderedView) -> String {
+fn changes(has: &[PartDigest], part_digests: &[PartDigest], rendered: &RenderedView) -> String {
     let had_ids = has.iter().map(|it| &it.0);
-    let ids = marks.iter().map(|it| &it.0);
+    let ids = part_digests.iter().map(|it| &it.0);
     if !had_ids.eq(ids) {
-        return all(rendered, marks);
+        return all(rendered, part_digests);
     }
-    let pairs = rendered.parts.iter().zip(has.iter().zip(marks));
+    let pairs = rendered.parts.iter().zip(has.iter().zip(part_digests));
     let changed = pairs.filter(|(_, (had, has))| had != has);
-    let events = changed.map(|(part, _)| replacing(&part.id, &part.markup.0));
-    with_id(events.collect(), marks)
+    let events = changed.map(|(part, _)| replace_part_event(&part.id, &part.markup.0));
+    with_id(events.collect(), part_digests)
 }
 
 /// Returns an event that replaces all parts at once. Used when the set of parts has changed.
-fn all(rendered: &RenderedView, marks: &[PartDigest]) -> String {
-    with_id(vec![replacing("parts", &parts(rendered).0)], marks)
+fn all(rendered: &RenderedView, part_digests: &[PartDigest]) -> String {
+    with_id(
+        vec![replace_part_event("parts", &parts(rendered).0)],
+        part_digests,
+    )
 }
 
-fn replacing(id: &str, html: &str) -> String {
+fn replace_part_event(id: &str, html: &str) -> String {
     event("part", &json!({"html": html, "id": id}))
 }
 
 /// Joins the events and puts the event ID on the last one. The ID is the digest of the whole view,
 /// which the browser shows only once it has received all of the events.
-fn with_id(mut events: Vec<String>, marks: &[PartDigest]) -> String {
+fn with_id(mut events: Vec<String>, part_digests: &[PartDigest]) -> String {
     if let Some(last) = events.last_mut() {
-        last.insert_str(0, &format!("id: {}\n", digest(&marks)));
+        last.insert_str(0, &format!("id: {}\n", digest(&part_digests)));
     }
     events.concat()
 }
 
 /// Returns the event that makes the browser reload, because access was revoked or the object is
 /// gone.
-pub(crate) fn over() -> String {
+pub(crate) fn end_event() -> String {
     event("over", &json!({}))
 }
 
@@ -242,21 +247,22 @@ mod tests {
     #[test]
     fn many_viewers_stay_within_their_budget() {
         let millis = Duration::from_millis;
-        assert_eq!(pause(1, millis(5)), SHORTEST_PAUSE);
+        assert_eq!(pause(1, millis(5)), MIN_PAUSE);
         assert_eq!(pause(50, millis(10)), millis(2500));
-        assert_eq!(pause(MAX_STREAMS, millis(100)), LONGEST_PAUSE);
+        assert_eq!(pause(MAX_STREAMS, millis(100)), MAX_PAUSE);
     }
 
     #[test]
     fn only_changes_are_sent() {
         let before = rendered(&[("a", "1"), ("b", "1")]);
         let after = rendered(&[("a", "1"), ("b", "<\n")]);
-        let update =
-            |one: &RenderedView, other: &RenderedView| changes(&marks(one), &marks(other), other);
+        let update = |one: &RenderedView, other: &RenderedView| {
+            changes(&part_digests(one), &part_digests(other), other)
+        };
         assert_eq!(update(&before, &before), "");
         let event =
             "event: part\ndata: {\"html\":\"<p id=\\\"b\\\">&lt;\\n</p>\",\"id\":\"b\"}\n\n";
-        let id = format!("id: {}\n", digest(&marks(&after)));
+        let id = format!("id: {}\n", digest(&part_digests(&after)));
         assert_eq!(update(&before, &after), id + event);
         // A new part replaces the whole set.
         let more = rendered(&[("a", "1"), ("b", "1"), ("c", "1")]);

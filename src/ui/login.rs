@@ -13,12 +13,12 @@ use crate::parts::path;
 use crate::sign_in::{self as password, cookie};
 
 /// Shows what a link grants or, without a code, the form for a password.
-pub(crate) fn confirm(gate: &Authenticator, visit: &UiRequest) -> Response<Body> {
-    let Some(code) = visit.query.get("code") else {
-        return unauthenticated(visit, StatusCode::OK);
+pub(crate) fn confirm(authenticator: &Authenticator, ui_request: &UiRequest) -> Response<Body> {
+    let Some(code) = ui_request.query.get("code") else {
+        return unauthenticated(ui_request, StatusCode::OK);
     };
-    let Some(invitation) = gate.peek(code, visit.now()) else {
-        return used();
+    let Some(invitation) = authenticator.peek(code, ui_request.now()) else {
+        return invalid_link();
     };
     let lifetime = age::in_words(invitation.lifetime).to_lowercase();
     let body = html! {
@@ -31,56 +31,62 @@ pub(crate) fn confirm(gate: &Authenticator, visit: &UiRequest) -> Response<Body>
             button.main autofocus { "Sign in" }
         }
     };
-    Layout::for_strangers("swarmr").answer(StatusCode::OK, body)
+    Layout::anonymous("swarmr").answer(StatusCode::OK, body)
 }
 
 /// Starts a session, by consuming a link or with a password.
-pub(crate) async fn sign_in(gate: &Authenticator, visit: &UiRequest) -> Response<Body> {
-    let Some(code) = visit.form.get("code") else {
-        return password::submit(gate, visit).await;
+pub(crate) async fn sign_in(
+    authenticator: &Authenticator,
+    ui_request: &UiRequest,
+) -> Response<Body> {
+    let Some(code) = ui_request.form.get("code") else {
+        return password::submit(authenticator, ui_request).await;
     };
-    if is_of_another_page(&visit.method, &visit.headers) {
-        return unauthenticated(visit, StatusCode::FORBIDDEN);
+    if is_of_another_page(&ui_request.method, &ui_request.headers) {
+        return unauthenticated(ui_request, StatusCode::FORBIDDEN);
     }
-    let Some((session, invitation)) = gate.enter(code, visit.now()) else {
-        return used();
+    let Some((session, invitation)) = authenticator.redeem_link(code, ui_request.now()) else {
+        return invalid_link();
     };
-    let name = cookie_name(visit);
+    let name = cookie_name(ui_request);
     let lifetime = invitation.lifetime;
-    cookie::set(home(), visit, &name, &session, lifetime)
+    cookie::set(home(), ui_request, &name, &session, lifetime)
 }
 
 /// Ends both kinds of session, so that the browser does not fall back to the other one.
-pub(crate) async fn sign_out(gate: &Authenticator, visit: &UiRequest) -> Response<Body> {
-    gate.leave(visit);
-    let response = password::sign_out(visit).await;
-    cookie::clear(response, visit, &cookie_name(visit))
+pub(crate) async fn sign_out(
+    authenticator: &Authenticator,
+    ui_request: &UiRequest,
+) -> Response<Body> {
+    authenticator.end_link_session(ui_request);
+    let response = password::sign_out(ui_request).await;
+    cookie::clear(response, ui_request, &cookie_name(ui_request))
 }
 
 /// Returns the page for a user without a valid session.
-pub(crate) fn unauthenticated(visit: &UiRequest, status: StatusCode) -> Response<Body> {
-    if visit.has_users() {
-        return password::form(visit, status, None);
+pub(crate) fn unauthenticated(ui_request: &UiRequest, status: StatusCode) -> Response<Body> {
+    if ui_request.has_users() {
+        return password::form(ui_request, status, None);
     }
     let body = html! {
         p { "Run " code { "swarmr ui" } " on a manager to get a sign-in link." }
         p.next { "To sign in with a password, first run " code { "swarmr user create" } "." }
     };
-    Layout::for_strangers("You are not signed in").answer(status, body)
+    Layout::anonymous("You are not signed in").answer(status, body)
 }
 
-fn used() -> Response<Body> {
+fn invalid_link() -> Response<Body> {
     let lifetime = age::in_words(LINK_LIFETIME);
     let body = html! {
         p { "It has already been used or is older than " (lifetime) ". Run " code { "swarmr ui" } " to get a new one." }
     };
-    Layout::for_strangers("Invalid sign-in link").answer(StatusCode::FORBIDDEN, body)
+    Layout::anonymous("Invalid sign-in link").answer(StatusCode::FORBIDDEN, body)
 }
 
 /// Rejects a form that failed the CSRF check.
-pub(crate) fn forged() -> Response<Body> {
+pub(crate) fn csrf_failure() -> Response<Body> {
     let body = html! {
         p { "This form has expired or did not come from this manager. Go back, reload the page and try again." }
     };
-    Layout::for_strangers("Nothing was changed").answer(StatusCode::FORBIDDEN, body)
+    Layout::anonymous("Nothing was changed").answer(StatusCode::FORBIDDEN, body)
 }

@@ -311,7 +311,7 @@ pub(crate) fn unbroken(items: &str) -> Markup {
 }
 
 /// Renders the placeholder for an empty list, with the commands that create such an object.
-pub(crate) fn none_yet(commands: &[&str]) -> Markup {
+pub(crate) fn empty_state(commands: &[&str]) -> Markup {
     html! {
         p {
             "None yet. Create one with "

@@ -10,7 +10,7 @@ use swarmr_control::routes::list_routes;
 use swarmr_http_server::InProcessClient;
 use swarmr_spec::ServiceId;
 
-use crate::context::{QuerySchedule, why};
+use crate::context::{QuerySchedule, error_message};
 use crate::view::View;
 
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ impl RouteCache {
             let request = target(&["swarmr", "v1", "routes"], &query);
             let measured = api.client().with_deadline(deadline).get(&request).await;
             self.schedule.finish(measured.is_ok());
-            self.store(&routes, measured.map_err(why));
+            self.store(&routes, measured.map_err(error_message));
         }
         routes.iter_mut().for_each(|route| self.add_to(route));
         RouteData {

@@ -30,19 +30,23 @@ struct Hit {
 
 /// Redirects to an exact or sole match, or else lists the matches. With the `list` parameter, which
 /// the page's script sends, it returns only the list.
-pub(crate) fn answer(visitor: &UiUser, query: &Query) -> Response<Body> {
-    let state = visitor.insider.state();
+pub(crate) fn answer(ui_user: &UiUser, query: &Query) -> Response<Body> {
+    let state = ui_user.api_client.state();
     let text = query.get("q").unwrap_or_default();
-    let hits = hits(&state, text.trim(), visitor.insider.namespaces().is_some());
+    let hits = hits(
+        &state,
+        text.trim(),
+        ui_user.api_client.namespaces().is_some(),
+    );
     if query.get("list").is_some() {
         return reply::html(StatusCode::OK, list(&hits));
     }
-    let is_meant = |hit: &&Hit| hits.len() == 1 || hit.name.eq_ignore_ascii_case(text.trim());
-    if let Some(hit) = hits.first().filter(is_meant) {
+    let is_exact_match = |hit: &&Hit| hits.len() == 1 || hit.name.eq_ignore_ascii_case(text.trim());
+    if let Some(hit) = hits.first().filter(is_exact_match) {
         return reply::redirect(&hit.href);
     }
     let title = format!("Search results for \"{}\"", text.trim());
-    Layout::of(visitor, &title).answer(StatusCode::OK, list(&hits))
+    Layout::of(ui_user, &title).answer(StatusCode::OK, list(&hits))
 }
 
 fn list(hits: &[Hit]) -> Markup {

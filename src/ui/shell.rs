@@ -56,15 +56,15 @@ const CONTAINER: &str = "container";
 const CHUNK_BYTES: usize = 16 << 10;
 
 /// Renders the terminal page.
-pub(crate) fn show(visitor: &UiUser, task: &Task, query: &Query) -> Response<Body> {
-    let name = task_name(task, &visitor.insider.state());
+pub(crate) fn show(ui_user: &UiUser, task: &Task, query: &Query) -> Response<Body> {
+    let name = task_name(task, &ui_user.api_client.state());
     let id = task.id.to_string();
     let mut stream = path(&["tasks", &id, "shell", "stream"]);
     let mut title = format!("Shell in {name}");
     let mut option = String::new();
     if let Some(container) = query.get(CONTAINER) {
         if let Err(why) = find_container(task, Some(container)) {
-            return crate::missing(visitor, &why);
+            return crate::missing(ui_user, &why);
         }
         stream = format!("{stream}?{CONTAINER}={}", encode(container));
         title = format!("Shell in container {container} of {name}");
@@ -83,7 +83,7 @@ pub(crate) fn show(visitor: &UiUser, task: &Task, query: &Query) -> Response<Bod
         }
         script type="module" src=(SHELL.href()) {}
     };
-    Layout::of(visitor, &title).answer_with_styles(body, &nonce)
+    Layout::of(ui_user, &title).respond_with_styles(body, &nonce)
 }
 
 /// Returns the engine's ID of the named container of a task, or of its main container.
@@ -107,33 +107,33 @@ fn find_container(task: &Task, name: Option<&str>) -> Result<String, String> {
 
 /// Upgrades the connection to a shell. `permit` is held while the shell is open.
 pub(crate) fn open(
-    gate: Arc<Authenticator>,
-    visitor: &UiUser,
-    mut visit: UiRequest,
+    authenticator: Arc<Authenticator>,
+    ui_user: &UiUser,
+    mut ui_request: UiRequest,
     task: &Task,
     permit: OwnedSemaphorePermit,
 ) -> Response<Body> {
     let mut response = Response::new(whole(Bytes::new()));
     // Check the origin, because a browser sends its user's cookies and certificate with a WebSocket
     // request from any site.
-    let is_same_origin = !is_of_another_page(&visit.method, &visit.headers);
-    let accepted = accept(&visit.headers).filter(|_| is_same_origin);
-    let (Some(headers), Some(upgrade)) = (accepted, visit.upgrade.take()) else {
+    let is_same_origin = !is_of_another_page(&ui_request.method, &ui_request.headers);
+    let accepted = accept(&ui_request.headers).filter(|_| is_same_origin);
+    let (Some(headers), Some(upgrade)) = (accepted, ui_request.upgrade.take()) else {
         *response.status_mut() = StatusCode::BAD_REQUEST;
         return response;
     };
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     response.headers_mut().extend(headers);
-    let by = visitor.insider.name();
+    let by = ui_user.api_client.name();
     let id = task.id;
     tracing::info!(target: "swarmr::audit", by, task = %id, "shell requested in the web UI");
     let shell = Shell {
-        client: visitor.insider.client(),
-        container: find_container(task, visit.query.get(CONTAINER)),
-        gate,
-        visit,
+        client: ui_user.api_client.client(),
+        container: find_container(task, ui_request.query.get(CONTAINER)),
+        authenticator,
+        ui_request,
     };
-    visitor.insider.spawn(async move {
+    ui_user.api_client.spawn(async move {
         if let Err(error) = shell.run(upgrade).await {
             tracing::debug!(%error, "web shell connection failed");
         }
@@ -146,8 +146,8 @@ struct Shell {
     client: Client,
     /// The ID of the container, or why there is none.
     container: Result<String, String>,
-    gate: Arc<Authenticator>,
-    visit: UiRequest,
+    authenticator: Arc<Authenticator>,
+    ui_request: UiRequest,
 }
 
 #[derive(Debug, Deserialize)]
@@ -261,9 +261,9 @@ impl Shell {
 
     /// Returns when the user is no longer authenticated. Fails if the browser has disconnected.
     async fn watch(&self, browser: &Browser) -> io::Result<()> {
-        while self.gate.visitor(&self.visit).is_some() {
+        while self.authenticator.ui_user(&self.ui_request).is_some() {
             // A change of the user's role ends the wait at once.
-            let _ = timeout(CHECK_INTERVAL, self.visit.revoked()).await;
+            let _ = timeout(CHECK_INTERVAL, self.ui_request.revoked()).await;
             send(browser, Message::Ping(Bytes::new())).await?;
         }
         Ok(())

@@ -25,7 +25,7 @@ type Visitor<'a> = &'a mut dyn FnMut(Visit<'_>) -> Result<()>;
 pub(crate) fn walk(root: &Inode, visitor: Visitor<'_>) -> Result<()> {
     let mut walk = Walk {
         visitor,
-        first_names: HashMap::new(),
+        hard_link_targets: HashMap::new(),
         budget: Budget::default(),
     };
     let path = TreePath::default();
@@ -35,7 +35,7 @@ pub(crate) fn walk(root: &Inode, visitor: Visitor<'_>) -> Result<()> {
 struct Walk<'a> {
     visitor: Visitor<'a>,
     /// The first path of each inode that has several hard links, by device and inode number.
-    first_names: HashMap<(u64, u64), TreePath>,
+    hard_link_targets: HashMap<(u64, u64), TreePath>,
     budget: Budget,
 }
 
@@ -45,7 +45,7 @@ impl Walk<'_> {
         let mut link_to = None;
         if !stat.is_dir() && stat.nlink() > 1 {
             self.budget.add_entry(path.bytes())?;
-            let first = self.first_names.entry((stat.dev(), stat.ino()));
+            let first = self.hard_link_targets.entry((stat.dev(), stat.ino()));
             link_to = Some(&*first.or_insert_with(|| path.clone())).filter(|first| *first != path);
         }
         (self.visitor)(Visit {

@@ -15,7 +15,7 @@ fn index(version: Option<bollard::models::ObjectVersion>) -> i32 {
 }
 
 #[tokio::test]
-async fn it_runs_a_swarm() {
+async fn bollard_client_manages_a_swarm() {
     let server = Server::manager();
     let socket = server.socket.to_str().unwrap();
     let docker = Docker::connect_with_unix(socket, 60, API_DEFAULT_VERSION).unwrap();
@@ -66,10 +66,10 @@ async fn it_runs_a_swarm() {
         "EndpointSpec": {"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]}
     }))
     .unwrap();
-    let made = docker.create_service(spec, None).await.unwrap();
+    let created = docker.create_service(spec, None).await.unwrap();
     let list = docker.list_services(None::<ListServicesOptions>).await;
     let mut service = list.unwrap().into_iter().next().unwrap();
-    assert_eq!(service.id, made.id);
+    assert_eq!(service.id, created.id);
     let mut spec = service.spec.take().unwrap();
     let replicated = spec.mode.as_mut().unwrap().replicated.as_mut().unwrap();
     replicated.replicas = Some(5);

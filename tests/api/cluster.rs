@@ -8,7 +8,7 @@ use super::fake_control::FakeControl;
 use super::harness::{Server, version_of};
 
 #[tokio::test]
-async fn a_cluster_begins_rotates_its_tokens_and_ends() {
+async fn cluster_init_token_rotation_and_leave() {
     let server = Server::start(FakeControl::outside(), EngineAddress::Fake);
     let init = json!({"ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": "", "Availability": "",
         "ForceNewCluster": false, "Spec": {"Labels": null, "Orchestration": {}, "Raft": {}, "CAConfig": {}}});
@@ -33,7 +33,7 @@ async fn a_cluster_begins_rotates_its_tokens_and_ends() {
         json!({"UnlockKey": ""})
     );
     server
-        .ask("POST", "/swarm/leave?force=1", "")
+        .http_request("POST", "/swarm/leave?force=1", "")
         .await
         .expect(200);
     server.get("/swarm").await.expect(503);
@@ -56,16 +56,19 @@ async fn nodes_are_updated_and_removed() {
     let version = version_of(&server, "/nodes/second").await;
     let path = format!("/nodes/second/update?version={version}&drainTimeout");
     for wrong in ["soon", "-5m"] {
-        let answer = server.post(&format!("{path}={wrong}"), &spec).await;
-        assert!(answer.expect(400).message().contains("drainTimeout"));
+        let response = server.post(&format!("{path}={wrong}"), &spec).await;
+        assert!(response.expect(400).message().contains("drainTimeout"));
     }
     server.post(&format!("{path}=5m"), &spec).await.expect(200);
     let got = server.get("/nodes/second").await.expect(200).json();
     assert!(got["Swarmr"]["Drain"]["Deadline"].is_string(), "{got}");
-    let answer = server.ask("DELETE", "/nodes/second", "").await.expect(400);
-    assert!(answer.message().contains("is not down"));
+    let response = server
+        .http_request("DELETE", "/nodes/second", "")
+        .await
+        .expect(400);
+    assert!(response.message().contains("is not down"));
     server
-        .ask("DELETE", "/nodes/second?force=True", "")
+        .http_request("DELETE", "/nodes/second?force=True", "")
         .await
         .expect(200);
     server.get("/nodes/second").await.expect(404);

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::harness::{Answer, Server, encoded, names, service, version_of};
+use super::harness::{Server, TestResponse, encoded, names, service, version_of};
 
 const CONTAINER: &str = "/TaskTemplate/ContainerSpec";
 
@@ -26,7 +26,7 @@ fn task(field: &str, value: Value) -> (String, Value) {
     (format!("/TaskTemplate/{field}"), value)
 }
 
-async fn update(server: &Server, path: &str, spec: &Value) -> Answer {
+async fn update(server: &Server, path: &str, spec: &Value) -> TestResponse {
     let version = version_of(server, path).await;
     server
         .post(&format!("{path}/update?version={version}"), spec)
@@ -125,12 +125,12 @@ async fn a_probable_mistake_is_accepted_with_a_warning() {
         let updated = update(&server, &format!("/services/{name}"), &spec)
             .await
             .expect(200);
-        for answer in [created.json(), updated.json()] {
-            let warnings = answer["Warnings"].as_array().cloned().unwrap_or_default();
+        for response in [created.json(), updated.json()] {
+            let warnings = response["Warnings"].as_array().cloned().unwrap_or_default();
             let warns = warnings
                 .iter()
                 .any(|it| it.as_str().unwrap().contains(expected));
-            assert!(warns, "{spec}: {answer}");
+            assert!(warns, "{spec}: {response}");
         }
     }
 }
@@ -209,10 +209,10 @@ async fn wrong_types_in_mounts_and_privileges_are_refused() {
         ),
         (("/Name".to_owned(), json!(1)), "Name"),
     ] {
-        let answer = server
+        let response = server
             .post("/services/create", &with("web", &pointer, value))
             .await;
-        let message = answer.expect(400).message();
+        let message = response.expect(400).message();
         assert!(message.contains(expected), "{message}");
     }
 }
@@ -228,7 +228,7 @@ async fn refusals_have_the_phrases_that_clients_match() {
     let node = format!("/nodes/{}", node.as_str().unwrap());
     let global = with("web", "/Mode", json!({"Global": {}}));
     let worker = json!({"Role": "WORKER", "Availability": "Active"});
-    for (answer, phrase) in [
+    for (response, phrase) in [
         (
             server.post(&rollback, &web).await,
             "does not have a previous spec",
@@ -246,11 +246,15 @@ async fn refusals_have_the_phrases_that_clients_match() {
             "attempting to demote the last manager",
         ),
         (
-            server.ask("DELETE", &node, "").await,
+            server.http_request("DELETE", &node, "").await,
             "is a cluster manager",
         ),
     ] {
-        assert!(answer.message().contains(phrase), "{}", answer.message());
+        assert!(
+            response.message().contains(phrase),
+            "{}",
+            response.message()
+        );
     }
 }
 

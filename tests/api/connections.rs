@@ -61,7 +61,7 @@ async fn streams_and_idle_or_slow_connections_leave_the_socket_usable() {
 }
 
 #[tokio::test]
-async fn a_viewer_and_strangers_cannot_lock_out_a_remote_admin() {
+async fn viewer_and_unauthenticated_clients_cannot_lock_out_a_remote_admin() {
     allow_many_files();
     let manager = RemoteManager::start().await;
     let viewer = manager.client("viewer").await;

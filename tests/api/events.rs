@@ -100,12 +100,18 @@ async fn cluster_events_match_the_engine_format() {
         .await
         .expect(201);
     seen.push(listener.find("config", "create").await);
-    server.ask("DELETE", "/configs/c", "").await.expect(204);
+    server
+        .http_request("DELETE", "/configs/c", "")
+        .await
+        .expect(204);
     seen.push(listener.find("config", "remove").await);
-    server.ask("DELETE", "/services/web", "").await.expect(200);
+    server
+        .http_request("DELETE", "/services/web", "")
+        .await
+        .expect(200);
     seen.push(listener.find("service", "remove").await);
     server
-        .ask("DELETE", "/networks/some_stack_net", "")
+        .http_request("DELETE", "/networks/some_stack_net", "")
         .await
         .expect(204);
     seen.push(listener.find("network", "remove").await);
@@ -146,7 +152,7 @@ fn keys(value: &Value) -> Vec<&String> {
 }
 
 #[tokio::test]
-async fn scale_and_image_changes_name_both_sides() {
+async fn scale_and_image_events_have_old_and_new_values() {
     let server = Server::manager();
     let mut listener =
         Listener::at(&server, "?filters=%7B%22type%22%3A%5B%22service%22%5D%7D").await;
@@ -214,7 +220,7 @@ async fn preexisting_objects_produce_no_events() {
 }
 
 #[tokio::test]
-async fn the_engines_events_come_beside_ours() {
+async fn engine_events_are_merged_with_cluster_events() {
     let engine = FakeEngine::start().await;
     let recorded = Recorded::load("api-1.41");
     let server = Server::start(FakeControl::manager(&recorded), engine.address());
@@ -255,10 +261,10 @@ async fn resuming_from_the_last_event_misses_none_on_any_node() {
         }
     }
     assert_eq!(seen, [1, 2, 3, 4, 3, 4, 5, 6]);
-    let asked = cluster.there.asked().join("\n");
+    let request_log = cluster.there.request_log().join("\n");
     assert!(
-        asked.contains("io.swarmr.cluster"),
-        "not only of tasks: {asked}"
+        request_log.contains("io.swarmr.cluster"),
+        "not only of tasks: {request_log}"
     );
 }
 
@@ -331,7 +337,10 @@ async fn a_stream_that_drops_events_ends_with_an_error_and_a_cursor() {
     assert_eq!(lines.matches(r#""Type":"task""#).count(), 2048);
 
     // A client that did not ask for task events has missed nothing.
-    server.ask("DELETE", "/services/web", "").await.expect(200);
+    server
+        .http_request("DELETE", "/services/web", "")
+        .await
+        .expect(200);
     for action in ["create", "remove"] {
         assert_eq!(docker.next().await.unwrap()["Action"], action);
     }

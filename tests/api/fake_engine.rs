@@ -26,13 +26,13 @@ pub(crate) struct FakeEngine {
     directory: TempDir,
     serving: JoinHandle<()>,
     /// The methods and paths of the requests received, in order.
-    asked: Arc<Mutex<Vec<String>>>,
-    holds: Arc<Mutex<Holds>>,
+    request_log: Arc<Mutex<Vec<String>>>,
+    state: Arc<Mutex<EngineState>>,
 }
 
 /// The engine's contents.
 #[derive(Default)]
-struct Holds {
+struct EngineState {
     containers: Vec<Value>,
     /// The log lines of every container, with timestamps.
     log: Vec<String>,
@@ -44,18 +44,18 @@ impl FakeEngine {
     pub(crate) async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(directory.path().join("engine.sock")).unwrap();
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let noted = asked.clone();
-        let holds = Arc::new(Mutex::new(Holds::default()));
-        let held = holds.clone();
+        let request_log = Arc::new(Mutex::new(Vec::new()));
+        let shared_log = request_log.clone();
+        let state = Arc::new(Mutex::new(EngineState::default()));
+        let shared_state = state.clone();
         let serving = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let noted = noted.clone();
-                let held = held.clone();
+                let shared_log = shared_log.clone();
+                let shared_state = shared_state.clone();
                 let service = service_fn(move |request| {
                     let line = format!("{} {}", request.method(), request.uri());
-                    noted.lock().unwrap().push(line);
-                    let known = of_container(&request, &held.lock().unwrap());
+                    shared_log.lock().unwrap().push(line);
+                    let known = of_container(&request, &shared_state.lock().unwrap());
                     async move {
                         Ok::<_, Infallible>(match known {
                             Some(known) => known,
@@ -72,14 +72,14 @@ impl FakeEngine {
         Self {
             directory,
             serving,
-            asked,
-            holds,
+            request_log,
+            state,
         }
     }
 
     /// Adds a container to lists and inspections. Its PID is that of the test process.
     pub(crate) fn add_container(&self, id: &str, created: i64, labels: &Value) {
-        self.holds.lock().unwrap().containers.push(json!({
+        self.state.lock().unwrap().containers.push(json!({
             "Id": id, "Created": created, "Labels": labels, "Config": {"Labels": labels},
             "State": {"Running": true, "Pid": std::process::id()}
         }));
@@ -87,19 +87,19 @@ impl FakeEngine {
 
     /// Sets the variables of the container that was added last.
     pub(crate) fn set_env(&self, env: &[&str]) {
-        let mut holds = self.holds.lock().unwrap();
-        holds.containers.last_mut().unwrap()["Config"]["Env"] = json!(env);
+        let mut state = self.state.lock().unwrap();
+        state.containers.last_mut().unwrap()["Config"]["Env"] = json!(env);
     }
 
     /// Sets the log of every container. Each line is `TIME TEXT`.
     pub(crate) fn set_log(&self, lines: &[&str]) {
         let lines = lines.iter().map(|line| format!("{line}\n"));
-        self.holds.lock().unwrap().log = lines.collect();
+        self.state.lock().unwrap().log = lines.collect();
     }
 
     /// Sets the times of container events, in seconds.
     pub(crate) fn set_events(&self, seconds: &[i64]) {
-        self.holds.lock().unwrap().events = seconds.to_vec();
+        self.state.lock().unwrap().events = seconds.to_vec();
     }
 
     pub(crate) fn address(&self) -> EngineAddress {
@@ -107,9 +107,9 @@ impl FakeEngine {
     }
 
     /// Returns the requests received, except version queries.
-    pub(crate) fn asked(&self) -> Vec<String> {
-        let asked = self.asked.lock().unwrap();
-        asked
+    pub(crate) fn request_log(&self) -> Vec<String> {
+        let request_log = self.request_log.lock().unwrap();
+        request_log
             .iter()
             .filter(|line| *line != "GET /version")
             .cloned()
@@ -124,11 +124,11 @@ impl Drop for FakeEngine {
 }
 
 /// Handles requests about the engine's containers. Other requests get the fixed responses below.
-fn of_container(request: &Request<Incoming>, holds: &Holds) -> Option<Response<Body>> {
+fn of_container(request: &Request<Incoming>, state: &EngineState) -> Option<Response<Body>> {
     let path = request.uri().path().trim_start_matches("/v1.41");
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     let find = |id: &str| {
-        let mut containers = holds.containers.iter();
+        let mut containers = state.containers.iter();
         containers.find(|container| {
             container["Id"]
                 .as_str()
@@ -136,7 +136,7 @@ fn of_container(request: &Request<Incoming>, holds: &Holds) -> Option<Response<B
         })
     };
     match (request.method().as_str(), parts.as_slice()) {
-        ("GET", ["containers", "json"]) => Some(json_body(&json!(holds.containers))),
+        ("GET", ["containers", "json"]) => Some(json_body(&json!(state.containers))),
         ("GET", ["containers", id, "json"]) => find(id).map(|container| {
             let mut container = container.clone();
             // An inspection reports the creation time as text.
@@ -148,19 +148,19 @@ fn of_container(request: &Request<Incoming>, holds: &Holds) -> Option<Response<B
                 &json!({"Titles": ["PID", "CMD"], "Processes": [["7", "serve --key canary"]]}),
             )
         }),
-        ("GET", ["containers", _, "logs"]) if !holds.log.is_empty() => {
-            let entries = holds.log.iter().map(|line| Bytes::from(frame(1, line)));
+        ("GET", ["containers", _, "logs"]) if !state.log.is_empty() => {
+            let entries = state.log.iter().map(|line| Bytes::from(frame(1, line)));
             let entries = futures::stream::iter(entries.collect::<Vec<_>>());
             let body = StreamBody::new(entries.map(|entry| Ok(Frame::data(entry))));
             Some(Response::new(body.boxed_unsync()))
         }
-        ("GET", ["events"]) if !holds.events.is_empty() => {
+        ("GET", ["events"]) if !state.events.is_empty() => {
             let query = request.uri().query().unwrap_or_default();
             let since = query
                 .split('&')
                 .find_map(|pair| pair.strip_prefix("since="));
             let since = since.map_or(i64::MAX, nanos);
-            let events = holds.events.iter().map(|second| second * 1_000_000_000);
+            let events = state.events.iter().map(|second| second * 1_000_000_000);
             let events = events.filter(|at| *at >= since).map(|at| {
                 let event = json!({"Type": "container", "Action": "die", "Actor": {"ID": "c", "Attributes": {}},
                     "scope": "local", "time": at / 1_000_000_000, "timeNano": at});
@@ -176,7 +176,7 @@ fn of_container(request: &Request<Incoming>, holds: &Holds) -> Option<Response<B
             response
         }),
         ("GET", ["exec", "e", "json"]) => {
-            let container = holds.containers.first()?;
+            let container = state.containers.first()?;
             Some(json_body(
                 &json!({"ID": "e", "ContainerID": container["Id"], "Running": false, "ExitCode": 7}),
             ))
@@ -295,7 +295,7 @@ async fn answer(mut request: Request<Incoming>) -> Response<Body> {
                 .header("connection", "Upgrade")
                 .header("upgrade", "tcp")
                 .header("content-type", "application/vnd.docker.raw-stream")
-                .body(whole(""))
+                .body(full_body(""))
                 .unwrap()
         }
         _ => {
@@ -307,7 +307,7 @@ async fn answer(mut request: Request<Incoming>) -> Response<Body> {
 }
 
 fn empty(status: StatusCode) -> Response<Body> {
-    let mut response = Response::new(whole(""));
+    let mut response = Response::new(full_body(""));
     *response.status_mut() = status;
     response
 }
@@ -408,10 +408,10 @@ fn json_body(value: &Value) -> Response<Body> {
     Response::builder()
         .header("content-type", "application/json")
         .header("api-version", "1.41")
-        .body(whole(&value.to_string()))
+        .body(full_body(&value.to_string()))
         .unwrap()
 }
 
-fn whole(text: &str) -> Body {
+fn full_body(text: &str) -> Body {
     Full::new(Bytes::from(text.to_owned())).boxed_unsync()
 }

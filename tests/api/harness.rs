@@ -39,13 +39,13 @@ pub(crate) struct Server {
 
 /// A buffered response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Answer {
+impl TestResponse {
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body)
             .unwrap_or_else(|error| panic!("{error}: {:?}", self.body))
@@ -105,24 +105,24 @@ impl Server {
         timeout(WAIT_LIMIT, serving).await.unwrap().unwrap();
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
-        self.ask("GET", path, "").await
+    pub(crate) async fn get(&self, path: &str) -> TestResponse {
+        self.http_request("GET", path, "").await
     }
 
-    pub(crate) async fn post(&self, path: &str, body: &Value) -> Answer {
-        self.ask("POST", path, &body.to_string()).await
+    pub(crate) async fn post(&self, path: &str, body: &Value) -> TestResponse {
+        self.http_request("POST", path, &body.to_string()).await
     }
 
-    pub(crate) async fn ask(&self, method: &str, path: &str, body: &str) -> Answer {
-        self.ask_with(Request::builder().method(method).uri(path), body)
+    pub(crate) async fn http_request(&self, method: &str, path: &str, body: &str) -> TestResponse {
+        self.http_request_with(Request::builder().method(method).uri(path), body)
             .await
     }
 
-    pub(crate) async fn ask_with(
+    pub(crate) async fn http_request_with(
         &self,
         request: hyper::http::request::Builder,
         body: &str,
-    ) -> Answer {
+    ) -> TestResponse {
         let request = request
             .header("host", "docker")
             .body(Full::new(Bytes::from(body.to_owned())))
@@ -130,7 +130,7 @@ impl Server {
         let response = send(&self.socket, request).await;
         let (parts, body) = response.into_parts();
         let body = timeout(WAIT_LIMIT, body.collect()).await.unwrap().unwrap();
-        Answer {
+        TestResponse {
             status: parts.status,
             headers: parts.headers,
             body: body.to_bytes(),

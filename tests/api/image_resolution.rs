@@ -91,9 +91,9 @@ impl Cluster {
     /// The digest and the warnings.
     async fn resolve(&self, name: &str) -> (Digest, String) {
         let path = format!("/distribution/{name}/json?warnings=true");
-        let answer = self.server.get(&path).await.expect(200).json();
-        let digest = answer["Descriptor"]["digest"].as_str().unwrap();
-        (digest.parse().unwrap(), joined(&answer["Warnings"]))
+        let response = self.server.get(&path).await.expect(200).json();
+        let digest = response["Descriptor"]["digest"].as_str().unwrap();
+        (digest.parse().unwrap(), joined(&response["Warnings"]))
     }
 
     /// Returns the warnings.
@@ -155,12 +155,12 @@ async fn the_login_of_the_client_a_service_or_the_cluster_is_used() {
     let server = &cluster.server;
     server.get(&path).await.expect(500);
     server
-        .ask_with(request("GET", &path, "secret"), "")
+        .http_request_with(request("GET", &path, "secret"), "")
         .await
         .expect(200);
     let create = request("POST", "/services/create", "secret");
     server
-        .ask_with(create, &service("web", name).to_string())
+        .http_request_with(create, &service("web", name).to_string())
         .await
         .expect(201);
     assert_eq!(cluster.resolve(name).await, (CURRENT_DIGEST, String::new()));
@@ -177,7 +177,7 @@ async fn the_login_of_the_client_a_service_or_the_cluster_is_used() {
     );
     server.get(other).await.expect(200);
     server
-        .ask_with(request("GET", other, "expired"), "")
+        .http_request_with(request("GET", other, "expired"), "")
         .await
         .expect(200);
 }
@@ -303,7 +303,7 @@ async fn a_forced_update_picks_up_a_rebuild_and_a_rollback_undoes_it() {
         assert_eq!(cluster.forced_digest("web", "&keepImage=true").await, id(1));
         let restarted = cluster
             .server
-            .ask("POST", "/swarmr/v1/services/idle/restart", "");
+            .http_request("POST", "/swarmr/v1/services/idle/restart", "");
         restarted.await.expect(200);
         let shown = cluster
             .server

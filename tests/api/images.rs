@@ -53,13 +53,13 @@ async fn images_are_listed_with_their_nodes_and_removed_from_all() {
         .collect();
     assert_eq!(rows, [("app/web:1", 2), ("used:1", 1), ("web:1", 2)]);
     let removed = server
-        .ask("DELETE", "/swarmr/v1/images/app%2Fweb:1", "")
+        .http_request("DELETE", "/swarmr/v1/images/app%2Fweb:1", "")
         .await
         .expect(200)
         .json();
     assert_eq!(removed["Nodes"].as_array().unwrap().len(), 2, "{removed}");
     let removed = server
-        .ask("DELETE", "/swarmr/v1/images/used:1", "")
+        .http_request("DELETE", "/swarmr/v1/images/used:1", "")
         .await
         .expect(200)
         .json();
@@ -69,7 +69,7 @@ async fn images_are_listed_with_their_nodes_and_removed_from_all() {
         (&json!([]), &stays)
     );
     let refused = server
-        .ask("DELETE", "/swarmr/v1/images/nobody", "")
+        .http_request("DELETE", "/swarmr/v1/images/nobody", "")
         .await
         .expect(404);
     assert!(

@@ -8,7 +8,7 @@ use swarmr::state::task::{Slot, TaskState};
 use super::harness::{Recorded, Server};
 
 const WORKER: NodeId = NodeId::from_bits(77);
-const SILENT: NodeId = NodeId::from_bits(78);
+const UNRESPONSIVE_NODE: NodeId = NodeId::from_bits(78);
 
 fn usage(cores: f64, memory_bytes: u64) -> Usage {
     Usage {
@@ -24,7 +24,7 @@ async fn server() -> Server {
     let server = Server::manager();
     let here = Recorded::load("api-1.41").node;
     server.control.add_worker(WORKER, "eco2");
-    server.control.add_worker(SILENT, "eco3");
+    server.control.add_worker(UNRESPONSIVE_NODE, "eco3");
     let limits = json!({"Limits": {"NanoCPUs": 500_000_000, "MemoryBytes": 1 << 30}});
     for (name, resources) in [("web", &limits), ("db", &json!({}))] {
         let template = json!({"ContainerSpec": {"Image": "nginx"}, "Resources": resources});
@@ -61,7 +61,7 @@ async fn server() -> Server {
     server
 }
 
-async fn shown(server: &Server, query: &str) -> Value {
+async fn get_usage(server: &Server, query: &str) -> Value {
     let path = format!("/swarmr/v1/load{query}");
     server.get(&path).await.expect(200).json()
 }
@@ -78,7 +78,7 @@ fn names(list: &Value, key: &str) -> Vec<String> {
 #[tokio::test]
 async fn usage_is_reported_by_node_service_and_task() {
     let server = server().await;
-    let report = shown(&server, "").await;
+    let report = get_usage(&server, "").await;
     assert_eq!(names(&report["Nodes"], "Hostname"), ["eco1", "eco2"]);
     assert_eq!(report["Nodes"][0]["CoresTotal"], 4);
     assert_eq!(report["Nodes"][0].get("Tasks"), None);
@@ -109,25 +109,25 @@ async fn usage_is_reported_by_node_service_and_task() {
 #[tokio::test]
 async fn single_object_is_reported_with_its_history() {
     let server = server().await;
-    let report = shown(&server, "?service=web&since=10m&step=30s").await;
+    let report = get_usage(&server, "?service=web&since=10m&step=30s").await;
     assert_eq!(names(&report["Services"], "Name"), ["web"]);
     assert_eq!(names(&report["Tasks"], "Name"), ["web.1", "web.2"]);
     assert_eq!(report["Nodes"], json!([]));
     assert_eq!(report["Errors"], json!([]));
     assert_eq!(report["History"]["StepS"], 30);
     assert_eq!(report["History"]["Steps"][0]["Cores"], 0.75);
-    let report = shown(&server, "?node=eco1&since=1h").await;
+    let report = get_usage(&server, "?node=eco1&since=1h").await;
     assert_eq!(names(&report["Tasks"], "Name"), ["db.1", "web.1"]);
     assert_eq!(report["History"]["Steps"][0]["Cores"], 2.0);
     let web = server.control.state().find_service("web").unwrap().id;
     let task = server.control.state().tasks_of(web).next().unwrap().id;
-    let report = shown(&server, &format!("?task={task}")).await;
+    let report = get_usage(&server, &format!("?task={task}")).await;
     assert_eq!(report["Tasks"].as_array().unwrap().len(), 1);
 }
 
 #[tokio::test]
 async fn nodes_are_reported_without_tasks_and_with_their_summed_history() {
-    let report = shown(&server().await, "?nodes=1&since=1h").await;
+    let report = get_usage(&server().await, "?nodes=1&since=1h").await;
     assert_eq!(names(&report["Nodes"], "Hostname"), ["eco1", "eco2"]);
     assert_eq!(
         (&report["Services"], &report["Tasks"]),
@@ -147,8 +147,8 @@ async fn invalid_queries_are_rejected() {
         ("?service=web&since=x", 400, "invalid time"),
         ("?service=web&since=1h&step=fast", 400, "invalid step"),
     ] {
-        let answer = server.get(&format!("/swarmr/v1/load{query}")).await;
-        let message = answer.expect(status).message();
+        let response = server.get(&format!("/swarmr/v1/load{query}")).await;
+        let message = response.expect(status).message();
         assert!(message.contains(output), "{query}: {message}");
     }
 }

@@ -15,10 +15,10 @@ use super::harness::Server;
 async fn node_exports_its_metrics() {
     let server = Server::manager();
     server.get("/nodes").await.expect(200);
-    let answer = server.get("/metrics").await.expect(200);
-    let kind = answer.headers["content-type"].to_str().unwrap();
+    let response = server.get("/metrics").await.expect(200);
+    let kind = response.headers["content-type"].to_str().unwrap();
     assert!(kind.starts_with("text/plain; version=0.0.4"), "{kind}");
-    let text = String::from_utf8(answer.body.to_vec()).unwrap();
+    let text = String::from_utf8(response.body.to_vec()).unwrap();
     for line in [
         "swarmr_nodes{role=\"manager\",state=\"ready\",availability=\"active\"} 1",
         "swarmr_api_requests_total{method=\"GET\",path=\"/nodes\",status=\"200\"} 1",

@@ -15,7 +15,7 @@ fn end(control: &FakeControl, task: TaskId, node: NodeId) {
 }
 
 #[tokio::test]
-async fn networks_of_the_cluster_come_and_go() {
+async fn cluster_networks_are_created_and_removed() {
     let server = Server::manager();
     // Unlike in Docker, an overlay network is encrypted by default.
     let created = server
@@ -51,9 +51,16 @@ async fn networks_of_the_cluster_come_and_go() {
     let mut other = body;
     other["Name"] = "seven".into();
     let refused = server.post("/networks/create", &other).await.expect(400);
-    let says = "fd00:77::/64 overlaps network six";
-    assert!(refused.message().contains(says), "{}", refused.message());
-    server.ask("DELETE", "/networks/six", "").await.expect(204);
+    let expected_text = "fd00:77::/64 overlaps network six";
+    assert!(
+        refused.message().contains(expected_text),
+        "{}",
+        refused.message()
+    );
+    server
+        .http_request("DELETE", "/networks/six", "")
+        .await
+        .expect(204);
 
     let spec = json!({"Name": "web",
         "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}, "Networks": [{"Target": "app"}]},
@@ -98,8 +105,11 @@ async fn networks_of_the_cluster_come_and_go() {
         format!("web.1.{task}")
     );
 
-    let answer = server.ask("DELETE", "/networks/app", "").await.expect(403);
-    assert!(answer.message().contains("in use by service web"));
+    let response = server
+        .http_request("DELETE", "/networks/app", "")
+        .await
+        .expect(403);
+    assert!(response.message().contains("in use by service web"));
     let list = server
         .get(&format!(
             "/networks?filters={}",
@@ -109,14 +119,20 @@ async fn networks_of_the_cluster_come_and_go() {
         .json();
     assert!(!names(&list).contains(&"app".to_owned()));
     let pruned = server
-        .ask("POST", "/networks/prune", "")
+        .http_request("POST", "/networks/prune", "")
         .await
         .expect(200)
         .json();
     assert_eq!(pruned, json!({"NetworksDeleted": ["plain"]}));
-    server.ask("DELETE", "/services/web", "").await.expect(200);
+    server
+        .http_request("DELETE", "/services/web", "")
+        .await
+        .expect(200);
     end(&server.control, task, node);
-    server.ask("DELETE", "/networks/app", "").await.expect(204);
+    server
+        .http_request("DELETE", "/networks/app", "")
+        .await
+        .expect(204);
 }
 
 #[tokio::test]
@@ -132,7 +148,10 @@ async fn a_network_is_removed_once_the_last_container_has_stopped() {
     let task = server
         .control
         .run_task(web, Slot::Replica(1), node, TaskState::Running);
-    server.ask("DELETE", "/services/web", "").await.expect(200);
+    server
+        .http_request("DELETE", "/services/web", "")
+        .await
+        .expect(200);
     let watchers = server.control.watchers();
     let stopping = async {
         let control = &server.control;
@@ -140,7 +159,7 @@ async fn a_network_is_removed_once_the_last_container_has_stopped() {
             .await;
         end(control, task, node);
     };
-    let (removed, ()) = tokio::join!(server.ask("DELETE", "/networks/app", ""), stopping);
+    let (removed, ()) = tokio::join!(server.http_request("DELETE", "/networks/app", ""), stopping);
     removed.expect(204);
     server.get("/networks/app").await.expect(404);
 }
@@ -172,10 +191,19 @@ async fn a_node_local_network_is_listed_used_and_pruned_like_an_overlay() {
     server.post("/services/create", &spec).await.expect(201);
     let service = server.get("/services/dhcp").await.expect(200).json();
     assert_eq!(service["Spec"]["TaskTemplate"]["Networks"][0]["Target"], id);
-    let pruned = server.ask("POST", "/networks/prune", "").await.expect(200);
+    let pruned = server
+        .http_request("POST", "/networks/prune", "")
+        .await
+        .expect(200);
     assert_eq!(pruned.json()["NetworksDeleted"], json!([]));
-    server.ask("DELETE", "/services/dhcp", "").await.expect(200);
-    let pruned = server.ask("POST", "/networks/prune", "").await.expect(200);
+    server
+        .http_request("DELETE", "/services/dhcp", "")
+        .await
+        .expect(200);
+    let pruned = server
+        .http_request("POST", "/networks/prune", "")
+        .await
+        .expect(200);
     assert_eq!(pruned.json()["NetworksDeleted"], json!(["lan"]));
 }
 

@@ -89,10 +89,13 @@ async fn objects_are_listed_updated_by_version_and_removed() {
         assert_eq!(listed.as_array().unwrap().len(), 1, "{listed}");
         assert_eq!(listed[0]["Spec"]["Name"], name);
     }
-    server.ask("DELETE", NAMESPACE, "").await.expect(409);
+    server
+        .http_request("DELETE", NAMESPACE, "")
+        .await
+        .expect(409);
     for path in [POLICY, SELECTOR] {
-        server.ask("DELETE", path, "").await.expect(204);
-        server.ask("DELETE", path, "").await.expect(404);
+        server.http_request("DELETE", path, "").await.expect(204);
+        server.http_request("DELETE", path, "").await.expect(404);
         server.get(path).await.expect(404);
     }
 }

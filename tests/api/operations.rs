@@ -8,16 +8,22 @@ use swarmr::api::EngineAddress;
 use swarmr::state::audit;
 
 use super::fake_control::FakeControl;
-use super::harness::{Answer, Recorded, Server};
+use super::harness::{Recorded, Server, TestResponse};
 
 const KEY: &str = "8e03978e-40d5-43e8-bc93-6894a57f9324";
 
-async fn named(server: &Server, method: &str, path: &str, key: &str, body: &Value) -> Answer {
+async fn request_with_key(
+    server: &Server,
+    method: &str,
+    path: &str,
+    key: &str,
+    body: &Value,
+) -> TestResponse {
     let request = Request::builder()
         .method(method)
         .uri(path)
         .header("Idempotency-Key", key);
-    server.ask_with(request, &body.to_string()).await
+    server.http_request_with(request, &body.to_string()).await
 }
 
 fn config(name: &str) -> Value {
@@ -29,19 +35,19 @@ fn service(name: &str) -> Value {
 }
 
 /// Starts a second manager of the same cluster, with a copy of the first one's state.
-fn beside(server: &Server) -> Server {
+fn second_manager(server: &Server) -> Server {
     let control = FakeControl::outside();
     control.take_over(&server.control);
     Server::start(control, EngineAddress::Fake)
 }
 
-async fn told(server: &Server, key: &str) -> Value {
+async fn get_operation(server: &Server, key: &str) -> Value {
     let path = format!("/swarmr/v1/operations/{key}");
     server.get(&path).await.expect(200).json()
 }
 
 #[tokio::test]
-async fn the_same_key_makes_one_object_and_gets_one_answer() {
+async fn same_idempotency_key_creates_one_object_and_repeats_the_response() {
     let first = Server::manager();
     for (path, body) in [
         ("/services/create", service("web")),
@@ -53,13 +59,17 @@ async fn the_same_key_makes_one_object_and_gets_one_answer() {
         ),
         ("/swarmr/v1/tokens", json!({"Role": "worker"})),
     ] {
-        let made = named(&first, "POST", path, path, &body).await.expect(201);
-        assert_eq!(made.headers["x-swarmr-operation"], path);
-        let second = beside(&first);
-        let again = named(&second, "POST", path, path, &body).await.expect(201);
-        assert_eq!(again.json(), made.json(), "{path}");
+        let created = request_with_key(&first, "POST", path, path, &body)
+            .await
+            .expect(201);
+        assert_eq!(created.headers["x-swarmr-operation"], path);
+        let second = second_manager(&first);
+        let again = request_with_key(&second, "POST", path, path, &body)
+            .await
+            .expect(201);
+        assert_eq!(again.json(), created.json(), "{path}");
         let other = json!({"Name": "other"});
-        let refused = named(&second, "POST", path, path, &other).await;
+        let refused = request_with_key(&second, "POST", path, path, &other).await;
         let refused = refused.expect(409);
         assert!(
             refused
@@ -80,16 +90,20 @@ async fn removal_can_be_retried_with_the_same_key() {
         .await
         .expect(201);
     for _ in 0..2 {
-        named(&server, "DELETE", "/services/web", KEY, &Value::Null)
+        request_with_key(&server, "DELETE", "/services/web", KEY, &Value::Null)
             .await
             .expect(200);
     }
-    server.ask("DELETE", "/services/web", "").await.expect(404);
+    server
+        .http_request("DELETE", "/services/web", "")
+        .await
+        .expect(404);
     let run = json!({"Name": "job", "Mode": {"ReplicatedJob": {}},
         "TaskTemplate": {"ContainerSpec": {"Image": "a"}}});
     server.post("/services/create", &run).await.expect(201);
     let nothing = Value::Null;
-    let runs = [(); 2].map(|()| named(&server, "POST", "/services/job/run", "run", &nothing));
+    let runs =
+        [(); 2].map(|()| request_with_key(&server, "POST", "/services/job/run", "run", &nothing));
     let [first, again] = runs;
     let first = first.await.expect(201).json();
     assert!(first["Run"].is_u64(), "{first}");
@@ -100,8 +114,8 @@ async fn removal_can_be_retried_with_the_same_key() {
 async fn write_with_a_lost_response_can_be_queried_and_retried() {
     let server = Server::manager();
     let faults = &server.control.faults;
-    faults.answers_lost.store(true, Ordering::Relaxed);
-    let lost = named(&server, "POST", "/configs/create", KEY, &config("settings")).await;
+    faults.responses_lost.store(true, Ordering::Relaxed);
+    let lost = request_with_key(&server, "POST", "/configs/create", KEY, &config("settings")).await;
     let lost = lost.expect(500).json();
     assert_eq!(lost["operation"], KEY);
     let message = lost["message"].as_str().unwrap();
@@ -110,30 +124,34 @@ async fn write_with_a_lost_response_can_be_queried_and_retried() {
     let unnamed = server.post("/configs/create", &config("other")).await;
     let id = unnamed.headers["x-swarmr-operation"].to_str().unwrap();
     assert_eq!(unnamed.json()["operation"], id);
-    faults.answers_lost.store(false, Ordering::Relaxed);
+    faults.responses_lost.store(false, Ordering::Relaxed);
 
-    let done = told(&server, KEY).await;
+    let done = get_operation(&server, KEY).await;
     assert_eq!(done["Outcome"], "done", "{done}");
     assert_eq!(done["Record"]["Name"], "settings");
-    assert_eq!(told(&server, id).await["Record"]["Name"], "other");
-    let again = named(&server, "POST", "/configs/create", KEY, &config("settings")).await;
+    assert_eq!(get_operation(&server, id).await["Record"]["Name"], "other");
+    let again =
+        request_with_key(&server, "POST", "/configs/create", KEY, &config("settings")).await;
     assert_eq!(again.expect(201).json()["ID"], done["Record"]["ID"]);
 
     let taken = server.post("/configs/create", &config("other")).await;
     let id = taken.headers["x-swarmr-operation"].to_str().unwrap();
-    let refused = told(&server, id).await;
+    let refused = get_operation(&server, id).await;
     assert_eq!(refused["Outcome"], "refused");
     let why = refused["Message"].as_str().unwrap();
     assert!(why.contains("already exists"), "{why}");
-    assert_eq!(told(&server, "never").await["Outcome"], "never-taken");
+    assert_eq!(
+        get_operation(&server, "never").await["Outcome"],
+        "never-taken"
+    );
 }
 
 #[tokio::test]
-async fn a_key_that_cannot_be_one_is_refused() {
+async fn invalid_idempotency_key_is_rejected() {
     let server = Server::manager();
     let long = "x".repeat(200);
-    let answer = named(&server, "POST", "/configs/create", &long, &config("a")).await;
-    assert!(answer.expect(400).message().contains("Idempotency-Key"));
+    let response = request_with_key(&server, "POST", "/configs/create", &long, &config("a")).await;
+    assert!(response.expect(400).message().contains("Idempotency-Key"));
     assert_eq!(server.control.state().configs().count(), 0);
 }
 
@@ -154,7 +172,7 @@ async fn without_a_quorum_a_manager_serves_stale_reads_on_request() {
     let request = Request::builder()
         .uri("/services/web")
         .header("x-swarmr-stale", "true");
-    server.ask_with(request, "").await.expect(200);
+    server.http_request_with(request, "").await.expect(200);
     server.get("/services?stale=maybe").await.expect(400);
     let body = service("b");
     let write = server.post("/services/create?stale=true", &body);
@@ -166,8 +184,8 @@ async fn audit_log_tampering_is_detected() {
     let server = Server::manager();
     for name in ["a1", "a2", "a3"] {
         let body = config(name);
-        let made = server.post("/configs/create", &body);
-        made.await.expect(201);
+        let created = server.post("/configs/create", &body);
+        created.await.expect(201);
     }
     let check = async || {
         let checked = server.get("/swarmr/v1/audit/check").await;
@@ -193,15 +211,15 @@ async fn audit_log_tampering_is_detected() {
 }
 
 #[tokio::test]
-async fn records_can_be_picked_by_time_and_number() {
+async fn audit_records_are_filtered_by_time_and_count() {
     let server = Server::start(
         FakeControl::manager(&Recorded::load("api-1.41")),
         EngineAddress::Fake,
     );
     for name in ["a1", "a2", "a3"] {
         let body = config(name);
-        let made = server.post("/configs/create", &body);
-        made.await.expect(201);
+        let created = server.post("/configs/create", &body);
+        created.await.expect(201);
     }
     let names = async |query: &str| -> Vec<Value> {
         let path = format!("/swarmr/v1/audit?{query}");

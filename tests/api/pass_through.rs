@@ -30,15 +30,15 @@ async fn engine_requests_use_a_supported_version() {
         "/v1.53/images/json",
         "/images/json",
     ] {
-        let answer = server.get(path).await.expect(404);
-        assert_eq!(answer.message(), "page not found");
+        let response = server.get(path).await.expect(404);
+        assert_eq!(response.message(), "page not found");
         assert_eq!(
-            answer.headers["api-version"], "1.53",
+            response.headers["api-version"], "1.53",
             "the client is connected to swarmr"
         );
     }
     assert_eq!(
-        engine.asked(),
+        engine.request_log(),
         [
             "GET /v1.41/images/json",
             "GET /v1.41/images/json?all=1",
@@ -49,7 +49,7 @@ async fn engine_requests_use_a_supported_version() {
 }
 
 #[tokio::test]
-async fn an_upgraded_connection_carries_both_halves() {
+async fn upgraded_connection_is_proxied_in_both_directions() {
     let engine = FakeEngine::start().await;
     let server = server(&engine);
     let request = Request::builder()
@@ -86,7 +86,7 @@ async fn an_upgraded_connection_carries_both_halves() {
 }
 
 #[tokio::test]
-async fn streams_are_handed_on_as_they_come() {
+async fn streams_are_proxied_without_buffering() {
     let engine = FakeEngine::start().await;
     let server = server(&engine);
     let request = Request::builder()
@@ -105,20 +105,20 @@ async fn streams_are_handed_on_as_they_come() {
 }
 
 #[tokio::test]
-async fn large_uploads_are_handed_on() {
+async fn large_uploads_are_proxied() {
     let engine = FakeEngine::start().await;
     let server = server(&engine);
     // Larger than any body that the server buffers.
     let length = 16 << 20;
-    let answer = server
-        .ask("POST", "/v1.41/build?t=a", &"x".repeat(length))
+    let response = server
+        .http_request("POST", "/v1.41/build?t=a", &"x".repeat(length))
         .await
         .expect(200);
-    assert_eq!(answer.json(), json!({"Length": length}));
+    assert_eq!(response.json(), json!({"Length": length}));
 }
 
 #[tokio::test]
-async fn the_engines_answers_are_merged_with_ours() {
+async fn engine_responses_are_merged_with_cluster_data() {
     let engine = FakeEngine::start().await;
     let server = server(&engine);
     let info = server.get("/info").await.expect(200).json();
@@ -145,7 +145,10 @@ async fn the_engines_answers_are_merged_with_ours() {
         "not the bridge below an overlay, and nothing of Docker's own swarm"
     );
     for method in ["GET", "DELETE"] {
-        server.ask(method, "/networks/theirs", "").await.expect(404);
+        server
+            .http_request(method, "/networks/theirs", "")
+            .await
+            .expect(404);
     }
     let local = server.get("/networks/bridge").await.expect(200).json();
     assert_eq!(local["Scope"], "local");
@@ -163,20 +166,20 @@ async fn the_engines_answers_are_merged_with_ours() {
         .expect(200)
         .json();
     assert_eq!(pruned["NetworksDeleted"], json!(["old"]));
-    let asked = engine.asked();
-    let mut removed = asked.iter().filter(|line| line.starts_with("DELETE"));
+    let request_log = engine.request_log();
+    let mut removed = request_log.iter().filter(|line| line.starts_with("DELETE"));
     assert!(
         removed.all(|line| line.ends_with("/old") || line.ends_with("/used")),
-        "bridges below overlays and networks of Docker's own swarm are spared: {asked:?}"
+        "bridges below overlays and networks of Docker's own swarm are spared: {request_log:?}"
     );
     assert!(
-        !asked.iter().any(|line| line.contains("prune")),
-        "{asked:?}"
+        !request_log.iter().any(|line| line.contains("prune")),
+        "{request_log:?}"
     );
 }
 
 #[tokio::test]
-async fn a_registry_that_does_not_answer_is_given_up() {
+async fn unresponsive_registry_times_out() {
     let engine = FakeEngine::start().await;
     let server = server(&engine);
     let digest = server
@@ -186,21 +189,26 @@ async fn a_registry_that_does_not_answer_is_given_up() {
         .json();
     assert_eq!(digest["Descriptor"]["digest"], "sha256:0");
     let skip_the_wait = async {
-        let is_asked = || engine.asked().iter().any(|line| line.contains("/slow/"));
+        let is_asked = || {
+            engine
+                .request_log()
+                .iter()
+                .any(|line| line.contains("/slow/"))
+        };
         super::harness::WAIT.poll(|| is_asked().then_some(())).await;
         tokio::time::pause();
         tokio::time::advance(std::time::Duration::from_secs(45)).await;
         tokio::time::resume();
     };
-    let (answer, ()) = tokio::join!(server.get("/distribution/slow/json"), skip_the_wait);
-    let answer = answer.expect(503);
+    let (response, ()) = tokio::join!(server.get("/distribution/slow/json"), skip_the_wait);
+    let response = response.expect(503);
     assert!(
-        answer.message().contains("did not respond within 45 s"),
+        response.message().contains("did not respond within 45 s"),
         "{}",
-        answer.message()
+        response.message()
     );
-    let answer = server.get("/distribution/unknown/json").await.expect(404);
-    assert_eq!(answer.message(), "page not found");
+    let response = server.get("/distribution/unknown/json").await.expect(404);
+    assert_eq!(response.message(), "page not found");
 }
 
 #[tokio::test]
@@ -212,13 +220,13 @@ async fn an_engine_that_is_down_is_named() {
         FakeControl::manager(&recorded),
         EngineAddress::Unix(socket.clone()),
     );
-    let answer = server.get("/containers/json").await.expect(503);
+    let response = server.get("/containers/json").await.expect(503);
     assert!(
-        answer.message().contains(&socket.display().to_string()),
+        response.message().contains(&socket.display().to_string()),
         "{}",
-        answer.message()
+        response.message()
     );
-    assert_eq!(answer.json()["code"], "engine-unreachable");
+    assert_eq!(response.json()["code"], "engine-unreachable");
     let info = server.get("/info").await.expect(200).json();
     assert_eq!(info["Swarm"]["ControlAvailable"], true);
     assert!(
@@ -293,12 +301,12 @@ async fn logs_of_local_tasks_identify_the_task() {
         format!("/v1.53/services/web/logs?{query}"),
         format!("/v1.53/tasks/{task}/logs?{query}"),
     ] {
-        let answer = server.get(&path).await.expect(200);
+        let response = server.get(&path).await.expect(200);
         assert_eq!(
-            answer.headers["content-type"],
+            response.headers["content-type"],
             "application/vnd.docker.multiplexed-stream"
         );
-        let text = String::from_utf8_lossy(&answer.body).into_owned();
+        let text = String::from_utf8_lossy(&response.body).into_owned();
         let details = format!(
             "Z com.docker.swarm.node.id={here},com.docker.swarm.service.id={web},com.docker.swarm.task.id={task} "
         );

@@ -121,8 +121,8 @@ impl Pod {
 
     /// Returns the containers whose logs the engine was asked for, after the first `skip` requests.
     pub(crate) fn logs_read(&self, skip: usize) -> Vec<String> {
-        let asked = self.engine.asked().into_iter().skip(skip);
-        let ids = asked.filter_map(|line| {
+        let request_log = self.engine.request_log().into_iter().skip(skip);
+        let ids = request_log.filter_map(|line| {
             let (id, _) = line.split_once("/containers/")?.1.split_once("/logs")?;
             Some(id.to_owned())
         });
@@ -233,7 +233,7 @@ async fn logs_are_read_from_the_selected_containers() {
             ("previous=true&follow=1", &["main-0"]),
             ("all-containers=true", &["main-1", "proxy-0"]),
         ] {
-            let before = pod.engine.asked().len();
+            let before = pod.engine.request_log().len();
             let log = pod
                 .text(&format!("{path}?stdout=1&details=1&{query}"))
                 .await;

@@ -25,14 +25,14 @@ pub(crate) struct Receiver {
 #[derive(Debug, Default)]
 struct Shared {
     refuses: AtomicBool,
-    is_over: AtomicBool,
-    got: Mutex<Vec<Got>>,
+    is_stopped: AtomicBool,
+    received: Mutex<Vec<Delivery>>,
 }
 
 /// One request.
 #[derive(Debug, Clone)]
-pub(crate) struct Got {
-    pub(crate) is_taken: bool,
+pub(crate) struct Delivery {
+    pub(crate) is_accepted: bool,
     headers: BTreeMap<String, String>,
     pub(crate) body: Vec<u8>,
 }
@@ -45,7 +45,7 @@ impl Receiver {
         let served = shared.clone();
         let serving = thread::spawn(move || {
             for stream in listener.incoming() {
-                if served.is_over.load(SeqCst) {
+                if served.is_stopped.load(SeqCst) {
                     return;
                 }
                 // A request that is aborted midway is ignored.
@@ -69,20 +69,20 @@ impl Receiver {
     }
 
     /// Returns all requests received, oldest first.
-    pub(crate) fn got(&self) -> Vec<Got> {
-        self.shared.got.lock().unwrap().clone()
+    pub(crate) fn received(&self) -> Vec<Delivery> {
+        self.shared.received.lock().unwrap().clone()
     }
 
     /// Returns the first accepted request with an event of this type.
-    pub(crate) fn taken(&self, kind: &str) -> Option<Got> {
-        let mut got = self.got().into_iter();
-        got.find(|it| it.is_taken && it.event()["Type"] == kind)
+    pub(crate) fn accepted(&self, kind: &str) -> Option<Delivery> {
+        let mut received = self.received().into_iter();
+        received.find(|it| it.is_accepted && it.event()["Type"] == kind)
     }
 }
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        self.shared.is_over.store(true, SeqCst);
+        self.shared.is_stopped.store(true, SeqCst);
         // Unblocks `accept`.
         let _ = TcpStream::connect(self.address);
         if let Some(serving) = self.serving.take() {
@@ -112,14 +112,14 @@ fn answer(stream: TcpStream, shared: &Shared) -> std::io::Result<()> {
     let length = headers.get("content-length").and_then(|it| it.parse().ok());
     let mut body = vec![0; length.unwrap_or_default()];
     reader.read_exact(&mut body)?;
-    let is_taken = !shared.refuses.load(SeqCst);
-    let got = Got {
-        is_taken,
+    let is_accepted = !shared.refuses.load(SeqCst);
+    let received = Delivery {
+        is_accepted,
         headers,
         body,
     };
-    shared.got.lock().unwrap().push(got);
-    let status = if is_taken {
+    shared.received.lock().unwrap().push(received);
+    let status = if is_accepted {
         "204 No Content"
     } else {
         "500 Internal Server Error"
@@ -128,7 +128,7 @@ fn answer(stream: TcpStream, shared: &Shared) -> std::io::Result<()> {
     (&stream).write_all(head.as_bytes())
 }
 
-impl Got {
+impl Delivery {
     pub(crate) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }

@@ -40,7 +40,7 @@ impl Laptop {
 }
 
 #[tokio::test]
-async fn a_context_made_here_works_there() {
+async fn exported_docker_context_works_on_a_remote_client() {
     let swarmr = Path::new(env!("CARGO_BIN_EXE_swarmr"));
     for docker in docker_clients() {
         let remote = RemoteManager::start().await;

@@ -6,17 +6,17 @@ use serde_json::json;
 use super::harness::{Server, send, service, version_of};
 
 #[tokio::test]
-async fn every_version_from_1_24_on_is_answered_in_ours() {
+async fn api_versions_from_1_24_are_accepted() {
     let server = Server::manager();
     for prefix in ["", "/v1.24", "/v1.41", "/v1.53", "/v1.99"] {
-        let answer = server.get(&format!("{prefix}/services")).await.expect(200);
-        assert_eq!(answer.headers["api-version"], "1.53", "{prefix}");
-        assert_eq!(answer.json(), json!([]));
+        let response = server.get(&format!("{prefix}/services")).await.expect(200);
+        assert_eq!(response.headers["api-version"], "1.53", "{prefix}");
+        assert_eq!(response.json(), json!([]));
     }
     for prefix in ["/v1.23", "/v1.12", "/v0.1"] {
-        let answer = server.get(&format!("{prefix}/_ping")).await.expect(400);
+        let response = server.get(&format!("{prefix}/_ping")).await.expect(400);
         assert!(
-            answer
+            response
                 .message()
                 .contains("Minimum supported API version is 1.24")
         );
@@ -24,13 +24,13 @@ async fn every_version_from_1_24_on_is_answered_in_ours() {
 }
 
 #[tokio::test]
-async fn one_id_follows_a_request() {
+async fn request_id_is_echoed_or_generated() {
     let server = Server::manager();
     let given = Request::builder()
         .uri("/services")
         .header("X-Swarmr-Request", "from-the-cli-1");
-    let answer = server.ask_with(given, "").await;
-    assert_eq!(answer.headers["x-swarmr-request"], "from-the-cli-1");
+    let response = server.http_request_with(given, "").await;
+    assert_eq!(response.headers["x-swarmr-request"], "from-the-cli-1");
     let minted = server.get("/services").await.headers["x-swarmr-request"].clone();
     let other = server.get("/nothing/here").await.headers["x-swarmr-request"].clone();
     assert_eq!(minted.len(), 32);

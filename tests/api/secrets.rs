@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::harness::{Answer, Server, version_of};
+use super::harness::{Server, TestResponse, version_of};
 
 const CANARY: &str = "correct-horse-battery";
 
@@ -14,17 +14,17 @@ fn secret(name: &str, payload: &str) -> Value {
 }
 
 /// Asserts that the response contains no encoding of the canary, and returns it.
-fn silent(answer: Answer) -> Answer {
-    let text = String::from_utf8_lossy(&answer.body).into_owned();
+fn assert_no_leak(response: TestResponse) -> TestResponse {
+    let text = String::from_utf8_lossy(&response.body).into_owned();
     for form in [CANARY.to_owned(), STANDARD.encode(CANARY)] {
         assert!(!text.contains(&form[..12]), "{text}");
     }
-    answer
+    response
 }
 
 async fn created(server: &Server, path: &str, body: &Value) -> String {
-    let answer = server.post(path, body).await.expect(201).json();
-    answer["ID"].as_str().unwrap().to_owned()
+    let response = server.post(path, body).await.expect(201).json();
+    response["ID"].as_str().unwrap().to_owned()
 }
 
 /// Returns a service with the secret at `/run/secrets/db` and the config at `/site`.
@@ -41,10 +41,11 @@ fn service(name: &str, secret: &str, config: &str) -> Value {
 #[tokio::test]
 async fn a_secret_is_never_shown_again() {
     let server = Server::manager();
-    let id = silent(server.post("/secrets/create", &secret("db", CANARY)).await).expect(201);
+    let id =
+        assert_no_leak(server.post("/secrets/create", &secret("db", CANARY)).await).expect(201);
     let id = id.json()["ID"].as_str().unwrap().to_owned();
     for path in ["/secrets", "/secrets/db", &format!("/secrets/{id}")] {
-        let shown = silent(server.get(path).await).expect(200).json();
+        let shown = assert_no_leak(server.get(path).await).expect(200).json();
         let shown = if path == "/secrets" {
             &shown[0]
         } else {
@@ -57,7 +58,7 @@ async fn a_secret_is_never_shown_again() {
     let version = version_of(&server, "/secrets/db").await;
     let update = format!("/secrets/db/update?version={version}");
     let other = server.post(&update, &secret("db", "another")).await;
-    let refused = silent(other).expect(400).message();
+    let refused = assert_no_leak(other).expect(400).message();
     assert!(
         refused.contains("only updates to Labels are allowed"),
         "{refused}"
@@ -67,7 +68,10 @@ async fn a_secret_is_never_shown_again() {
     let shown = server.get("/secrets/db").await.json();
     assert_eq!(shown["Spec"]["Labels"], json!({"c": "d"}));
     assert_eq!(server.control.state().secrets().count(), 1);
-    server.ask("DELETE", "/secrets/db", "").await.expect(204);
+    server
+        .http_request("DELETE", "/secrets/db", "")
+        .await
+        .expect(204);
     assert_eq!(server.get("/secrets").await.json(), json!([]));
 }
 
@@ -86,11 +90,11 @@ async fn configs_change_their_labels_only() {
     assert_eq!(got["Spec"]["Labels"], json!({}));
     let version = version_of(&server, "/configs/c").await;
     let changed = json!({"Name": "c", "Data": "eHl6"});
-    let answer = server
+    let response = server
         .post(&format!("/configs/c/update?version={version}"), &changed)
         .await
         .expect(400);
-    let output = answer.message();
+    let output = response.message();
     assert!(
         output.contains("only updates to Labels are allowed")
             && output.contains("swarmr config update c"),
@@ -109,7 +113,10 @@ async fn configs_change_their_labels_only() {
         got["Spec"],
         json!({"Name": "c", "Labels": {"a": "b"}, "Data": "YWJj"})
     );
-    server.ask("DELETE", "/configs/c", "").await.expect(204);
+    server
+        .http_request("DELETE", "/configs/c", "")
+        .await
+        .expect(204);
     assert_eq!(server.get("/configs").await.json(), json!([]));
 }
 
@@ -148,18 +155,22 @@ async fn secret_errors_do_not_contain_the_secret() {
         ),
         (with("Templating", json!({"Name": "jinja"})), 400, "golang"),
     ] {
-        let answer = silent(server.post("/secrets/create", &body).await).expect(status);
-        assert!(answer.message().contains(message), "{}", answer.message());
+        let response = assert_no_leak(server.post("/secrets/create", &body).await).expect(status);
+        assert!(
+            response.message().contains(message),
+            "{}",
+            response.message()
+        );
     }
     let broken = json!({"Name": "broken", "Data": template, "Templating": {"Name": "golang"}});
-    let warned = silent(server.post("/secrets/create", &broken).await).expect(201);
+    let warned = assert_no_leak(server.post("/secrets/create", &broken).await).expect(201);
     assert!(warned.json()["Warnings"].to_string().contains("line 2"));
     let largest = with("Data", json!(STANDARD.encode(vec![7_u8; 511_999])));
     server.post("/secrets/create", &largest).await.expect(201);
 }
 
 #[tokio::test]
-async fn services_refer_to_files_that_there_are() {
+async fn services_must_reference_existing_secrets_and_configs() {
     let server = Server::manager();
     let db = created(&server, "/secrets/create", &secret("db", CANARY)).await;
     let other = created(&server, "/secrets/create", &secret("other", CANARY)).await;
@@ -167,7 +178,7 @@ async fn services_refer_to_files_that_there_are() {
     let site = created(&server, "/configs/create", &site).await;
     let wanted = service("web", &db, &site);
     created(&server, "/services/create", &wanted).await;
-    let shown = silent(server.get("/services/web").await).json();
+    let shown = assert_no_leak(server.get("/services/web").await).json();
     let container = |spec: &Value| spec["TaskTemplate"]["ContainerSpec"].clone();
     for list in ["Secrets", "Configs"] {
         assert_eq!(container(&shown["Spec"])[list], container(&wanted)[list]);
@@ -206,8 +217,12 @@ async fn services_refer_to_files_that_there_are() {
         ),
         (changed("Configs", runtime), 501, "Configs.Runtime"),
     ] {
-        let answer = server.post("/services/create", &body).await.expect(status);
-        assert!(answer.message().contains(message), "{}", answer.message());
+        let response = server.post("/services/create", &body).await.expect(status);
+        assert!(
+            response.message().contains(message),
+            "{}",
+            response.message()
+        );
     }
 
     created(&server, "/services/create", &service("api", &db, &site)).await;
@@ -221,22 +236,38 @@ async fn services_refer_to_files_that_there_are() {
             "config 'site' is in use by the following services: ",
         ),
     ] {
-        let refused = server.ask("DELETE", path, "").await.expect(400).message();
+        let refused = server
+            .http_request("DELETE", path, "")
+            .await
+            .expect(400)
+            .message();
         assert!(
             refused.starts_with(message) && refused.contains("api"),
             "{refused}"
         );
     }
-    server.ask("DELETE", "/services/api", "").await.expect(200);
-    let refused = server.ask("DELETE", "/secrets/db", "").await.expect(400);
+    server
+        .http_request("DELETE", "/services/api", "")
+        .await
+        .expect(200);
+    let refused = server
+        .http_request("DELETE", "/secrets/db", "")
+        .await
+        .expect(400);
     let wanted = "secret 'db' is in use by the following service: web";
     assert_eq!(refused.message(), wanted);
-    server.ask("DELETE", "/services/web", "").await.expect(200);
-    server.ask("DELETE", "/secrets/db", "").await.expect(204);
+    server
+        .http_request("DELETE", "/services/web", "")
+        .await
+        .expect(200);
+    server
+        .http_request("DELETE", "/secrets/db", "")
+        .await
+        .expect(204);
 }
 
 #[tokio::test]
-async fn another_payload_moves_the_services_that_follow() {
+async fn new_payload_updates_referencing_services() {
     let server = Server::manager();
     let old = created(&server, "/secrets/create", &secret("db", "old")).await;
     let site = json!({"Name": "site", "Data": "Yw=="});
@@ -244,7 +275,7 @@ async fn another_payload_moves_the_services_that_follow() {
     created(&server, "/services/create", &service("web", &old, &site)).await;
     let version = version_of(&server, "/secrets/db").await;
     let renew = format!("/swarmr/v1/secrets/db/renew?version={version}");
-    let renewed = silent(server.post(&renew, &secret("db", CANARY)).await)
+    let renewed = assert_no_leak(server.post(&renew, &secret("db", CANARY)).await)
         .expect(201)
         .json();
     assert_eq!(renewed["Services"], json!(["web"]));
@@ -253,7 +284,7 @@ async fn another_payload_moves_the_services_that_follow() {
     // The version that was read before is stale.
     server.post(&renew, &secret("db", CANARY)).await.expect(409);
 
-    let listed = silent(server.get("/secrets").await).json();
+    let listed = assert_no_leak(server.get("/secrets").await).json();
     assert_eq!(listed.as_array().unwrap().len(), 1);
     assert_eq!(
         (&listed[0]["ID"], &listed[0]["Swarmr"]["Revision"]),
@@ -275,8 +306,14 @@ async fn another_payload_moves_the_services_that_follow() {
     let back = format!("/services/web/update?version={version}&rollback=previous");
     server.post(&back, &shown["Spec"]).await.expect(200);
     assert_eq!(referred(&server.get("/services/web").await.json()), old);
-    server.ask("DELETE", "/secrets/db", "").await.expect(400);
-    server.ask("DELETE", "/services/web", "").await.expect(200);
+    server
+        .http_request("DELETE", "/secrets/db", "")
+        .await
+        .expect(400);
+    server
+        .http_request("DELETE", "/services/web", "")
+        .await
+        .expect(200);
     server.get(&format!("/secrets/{old}")).await.expect(404);
     server.get(&format!("/secrets/{new}")).await.expect(200);
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::harness::{Server, names, service, version_of};
 
 #[tokio::test]
-async fn a_service_lives_from_create_to_remove() {
+async fn service_lifecycle_from_create_to_remove() {
     let server = Server::manager();
     let created = server
         .post("/services/create", &service("web", "nginx"))
@@ -34,8 +34,8 @@ async fn a_service_lives_from_create_to_remove() {
     spec["Mode"]["Replicated"]["Replicas"] = json!(3);
     let version = version_of(&server, "/services/web").await;
     let path = format!("/services/web/update?version={version}");
-    let answer = server.post(&path, &spec).await.expect(200).json();
-    assert_eq!(answer, json!({"Warnings": null}));
+    let response = server.post(&path, &spec).await.expect(200).json();
+    assert_eq!(response, json!({"Warnings": null}));
     server.post(&path, &spec).await.expect(409);
     let got = server.get("/services/web").await.json();
     assert_eq!(got["PreviousSpec"]["Mode"]["Replicated"]["Replicas"], 1);
@@ -45,15 +45,18 @@ async fn a_service_lives_from_create_to_remove() {
     let version = version_of(&server, "/services/web").await;
     let path = format!("/services/{id}/update?version={version}&rollback=previous");
     server
-        .ask("POST", &path, "the body is not read")
+        .http_request("POST", &path, "the body is not read")
         .await
         .expect(200);
     let got = server.get("/services/web").await.json();
     assert_eq!(got["Spec"]["Mode"]["Replicated"]["Replicas"], 1);
     assert_eq!(got["UpdateStatus"]["State"], "rollback_started");
 
-    let answer = server.ask("DELETE", "/services/web", "").await.expect(200);
-    assert!(answer.body.is_empty());
+    let response = server
+        .http_request("DELETE", "/services/web", "")
+        .await
+        .expect(200);
+    assert!(response.body.is_empty());
     server.get("/services/web").await.expect(404);
 }
 
@@ -118,7 +121,7 @@ async fn registry_auth_is_stored_and_never_shown() {
             .uri("/services/create")
             .header("X-Registry-Auth", auth);
         let spec = service(name, "10.0.0.1:5000/team/web:1");
-        let got = server.ask_with(request, &spec.to_string()).await;
+        let got = server.http_request_with(request, &spec.to_string()).await;
         assert_eq!(got.expect(201).json()["Warnings"], Value::Null, "{auth}");
         let state = server.control.state();
         let service = state.services().find(|service| service.name() == name);
@@ -158,11 +161,11 @@ async fn only_replicated_services_are_rebalanced() {
         let spec = json!({"Name": name, "Mode": {mode: {}}, "TaskTemplate": {"ContainerSpec": {"Image": "web"}}});
         server.post("/services/create", &spec).await.expect(201);
     }
-    let ask = async |name: &str| {
+    let http_request = async |name: &str| {
         let path = format!("/services/{name}/rebalance");
-        server.ask("POST", &path, "").await
+        server.http_request("POST", &path, "").await
     };
-    ask("web").await.expect(200);
+    http_request("web").await.expect(200);
     assert!(
         server
             .control
@@ -171,7 +174,7 @@ async fn only_replicated_services_are_rebalanced() {
             .unwrap()
             .rebalance
     );
-    let refused = ask("every").await.expect(400);
+    let refused = http_request("every").await.expect(400);
     assert!(refused.message().contains("not replicated"));
-    ask("nothing").await.expect(404);
+    http_request("nothing").await.expect(404);
 }

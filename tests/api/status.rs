@@ -194,7 +194,7 @@ fn without_a_quorum_reports_unreachable_managers_and_recovery_steps() {
 }
 
 #[test]
-fn a_machine_that_was_shut_down_is_a_problem_once_it_does_not_come_back() {
+fn shut_down_node_is_a_problem_only_if_it_does_not_return() {
     let control = FakeControl::manager(&Recorded::load("api-1.41"));
     let worker = NodeId::from_bits(2);
     control.add_worker(worker, "eco2");

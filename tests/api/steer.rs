@@ -30,19 +30,19 @@ async fn update(server: &Server, spec: &Value) {
 }
 
 async fn verb(server: &Server, verb: &str, status: u16) -> String {
-    let answer = server
-        .ask("POST", &format!("/swarmr/v1/services/web/{verb}"), "")
+    let response = server
+        .http_request("POST", &format!("/swarmr/v1/services/web/{verb}"), "")
         .await
         .expect(status);
     if status == 200 {
         String::new()
     } else {
-        answer.message()
+        response.message()
     }
 }
 
 /// Modifies the rollout as the leader would.
-fn roll(server: &Server, change: impl FnOnce(&mut Rollout)) {
+fn edit_rollout(server: &Server, change: impl FnOnce(&mut Rollout)) {
     let state = server.control.state();
     let service = state.find_service("web").unwrap();
     let mut rollout = service.rollout.clone().unwrap();
@@ -64,7 +64,7 @@ async fn waiting_step_appears_paused_to_docker_and_resumes_when_promoted() {
     let output = verb(&server, "promote", 409).await;
     assert!(output.contains("does not wait for a promotion"), "{output}");
     update(&server, &web("web:2")).await;
-    roll(&server, |rollout| rollout.hold = Some(Hold::Promotion));
+    edit_rollout(&server, |rollout| rollout.hold = Some(Hold::Promotion));
     let service = server.get("/services/web").await.expect(200).json();
     assert_eq!(service["UpdateStatus"]["State"], "paused");
     assert_eq!(service["Swarmr"], json!({"Hold": "promotion"}));
@@ -79,7 +79,7 @@ async fn waiting_step_appears_paused_to_docker_and_resumes_when_promoted() {
     let state = server.control.state();
     let rollout = state.find_service("web").unwrap().rollout.clone().unwrap();
     assert_eq!(rollout.step, 1);
-    roll(&server, |rollout| rollout.hold = Some(Hold::Promotion));
+    edit_rollout(&server, |rollout| rollout.hold = Some(Hold::Promotion));
     verb(&server, "promote?full=true", 200).await;
     let state = server.control.state();
     let rollout = state.find_service("web").unwrap().rollout.clone().unwrap();
@@ -118,7 +118,7 @@ async fn updates_are_paused_and_resumed() {
 }
 
 #[tokio::test]
-async fn revisions_are_listed_shown_and_returned_to() {
+async fn revisions_are_listed_inspected_and_restored() {
     let server = Server::manager();
     server
         .post("/services/create", &web("web:1"))
@@ -210,7 +210,7 @@ async fn services_are_stopped_started_and_restarted() {
 }
 
 #[tokio::test]
-async fn settings_that_make_no_sense_are_refused_with_what_to_do() {
+async fn invalid_settings_are_rejected_with_advice() {
     let server = Server::manager();
     for (pointer, value, says) in [
         (
@@ -238,12 +238,12 @@ async fn settings_that_make_no_sense_are_refused_with_what_to_do() {
     ] {
         let mut spec = web("web:1");
         *spec.pointer_mut(pointer).unwrap() = value;
-        let answer = server.post("/services/create", &spec).await.expect(400);
-        let output = answer.message();
+        let response = server.post("/services/create", &spec).await.expect(400);
+        let output = response.message();
         assert!(output.contains(says), "{pointer}: {output}");
     }
     let mut unknown = web("web:1");
     unknown["Swarmr"]["Update"]["Canary"] = json!(true);
-    let answer = server.post("/services/create", &unknown).await.expect(400);
-    assert!(answer.message().contains("Swarmr.Update.Canary"));
+    let response = server.post("/services/create", &unknown).await.expect(400);
+    assert!(response.message().contains("Swarmr.Update.Canary"));
 }

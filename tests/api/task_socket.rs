@@ -71,11 +71,11 @@ async fn a_task_sees_the_cluster_but_only_its_own_nodes_containers() {
     );
     // The fake engine creates commands for any container, so the evidence is which engine is asked.
     drop(task.post_bytes(&exec, &json!({})).await);
-    assert!(cluster.here.asked().join("\n").contains(&exec));
-    assert_eq!(cluster.there.asked(), Vec::<String>::new());
+    assert!(cluster.here.request_log().join("\n").contains(&exec));
+    assert_eq!(cluster.there.request_log(), Vec::<String>::new());
 
     let _events = task.stream("/events").await.unwrap();
-    let has_events = |engine: &FakeEngine| engine.asked().join("\n").contains("/events");
+    let has_events = |engine: &FakeEngine| engine.request_log().join("\n").contains("/events");
     let subscribed = async {
         while !has_events(&cluster.here) {
             sleep(Duration::from_millis(10)).await;

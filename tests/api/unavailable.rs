@@ -14,12 +14,12 @@ async fn unavailability_errors_have_a_reason_and_a_code() {
     let spec = service("web", "nginx");
 
     server.control.faults.unknown.store(true, Ordering::Relaxed);
-    let answer = server
+    let response = server
         .post("/services/create", &spec)
         .await
         .expect(500)
         .json();
-    assert_eq!(answer["code"], "outcome-unknown");
+    assert_eq!(response["code"], "outcome-unknown");
     server
         .control
         .faults
@@ -31,8 +31,8 @@ async fn unavailability_errors_have_a_reason_and_a_code() {
         .faults
         .no_quorum
         .store(true, Ordering::Relaxed);
-    let answer = server.get("/services").await.expect(503).json();
-    assert_eq!(answer["code"], "no-quorum");
+    let response = server.get("/services").await.expect(503).json();
+    assert_eq!(response["code"], "no-quorum");
     server.get("/networks").await.expect(200);
     server
         .control
@@ -41,31 +41,33 @@ async fn unavailability_errors_have_a_reason_and_a_code() {
         .store(false, Ordering::Relaxed);
 
     server.control.faults.panics.store(true, Ordering::Relaxed);
-    let answer = server.get("/services").await.expect(500);
-    assert_eq!(answer.headers["swarm"], "active/manager");
+    let response = server.get("/services").await.expect(500);
+    assert_eq!(response.headers["swarm"], "active/manager");
     server.control.faults.panics.store(false, Ordering::Relaxed);
     server.get("/services").await.expect(200);
 
-    server.control.set_standing(LocalNodeState::Member {
+    server.control.set_local_node_state(LocalNodeState::Member {
         node: NodeId::from_bits(2),
         cluster: recorded.cluster,
         role: Role::Worker,
         addr: "10.99.0.2:2377".to_owned(),
         managers: vec![(recorded.node, "10.99.0.1:2377".to_owned())],
     });
-    let answer = server.get("/services").await.expect(503);
-    assert_eq!(answer.json()["code"], "not-manager");
-    assert_eq!(answer.headers["swarm"], "active/worker");
+    let response = server.get("/services").await.expect(503);
+    assert_eq!(response.json()["code"], "not-manager");
+    assert_eq!(response.headers["swarm"], "active/worker");
     assert!(
-        answer
+        response
             .message()
             .contains("This node is not a swarm manager")
     );
 
-    server.control.set_standing(LocalNodeState::Inactive);
-    let answer = server.get("/swarm").await.expect(503);
-    assert_eq!(answer.json()["code"], "not-in-cluster");
-    assert_eq!(answer.headers["swarm"], "inactive");
+    server
+        .control
+        .set_local_node_state(LocalNodeState::Inactive);
+    let response = server.get("/swarm").await.expect(503);
+    assert_eq!(response.json()["code"], "not-in-cluster");
+    assert_eq!(response.headers["swarm"], "inactive");
     let info = server.get("/info").await.expect(200).json();
     assert_eq!(info["Swarm"]["LocalNodeState"], "inactive");
 }

@@ -33,7 +33,7 @@ fn names_are_dns_labels() {
 }
 
 #[test]
-fn a_full_service_is_right() {
+fn fully_specified_service_is_valid() {
     let spec = json!({
         "Name": "web",
         "TaskTemplate": {
@@ -71,7 +71,7 @@ fn limits_are_enforced_at_their_stated_values() {
 }
 
 #[test]
-fn a_strict_service_has_nothing_that_runs_beside_its_tasks() {
+fn strict_service_rejects_settings_that_overlap_tasks() {
     let strict = |key: &str, value: serde_json::Value| {
         let mut spec = named("db");
         spec["Swarmr"] = json!({"StrictSingle": true});
@@ -165,5 +165,8 @@ async fn a_stored_service_with_an_unknown_placeholder_can_be_scaled_and_removed(
         let path = format!("/services/old/update?version={version}");
         server.post(&path, &changed).await.expect(status);
     }
-    server.ask("DELETE", "/services/old", "").await.expect(200);
+    server
+        .http_request("DELETE", "/services/old", "")
+        .await
+        .expect(200);
 }

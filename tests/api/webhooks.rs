@@ -10,10 +10,10 @@ use swarmr::state::task::{Slot, TaskState};
 
 use super::certificates::upgrade;
 use super::harness::{Recorded, Server, WAIT};
-use super::receiver::{Got, Receiver};
+use super::receiver::{Delivery, Receiver};
 
 #[tokio::test]
-async fn an_event_is_sent_until_it_is_taken() {
+async fn event_delivery_is_retried_until_accepted() {
     let server = Server::manager();
     let receiver = Receiver::start();
     receiver.refuse(true);
@@ -28,17 +28,21 @@ async fn an_event_is_sent_until_it_is_taken() {
         .post("/configs/create", &json!({"Name": "c", "Data": "Yw=="}))
         .await
         .expect(201);
-    WAIT.poll(|| (receiver.got().len() > 1).then_some(())).await;
+    WAIT.poll(|| (receiver.received().len() > 1).then_some(()))
+        .await;
     receiver.refuse(false);
-    let taken = WAIT.poll(|| receiver.taken("config")).await;
-    assert_eq!(taken.event()["Actor"]["Attributes"]["name"], "c");
-    assert!(taken.is_signed_with(&key), "{taken:?}");
-    assert!(taken.header("webhook-id").starts_with("msg_"), "{taken:?}");
-    for sent in receiver.got() {
-        assert_eq!(sent.header("webhook-id"), taken.header("webhook-id"));
+    let accepted = WAIT.poll(|| receiver.accepted("config")).await;
+    assert_eq!(accepted.event()["Actor"]["Attributes"]["name"], "c");
+    assert!(accepted.is_signed_with(&key), "{accepted:?}");
+    assert!(
+        accepted.header("webhook-id").starts_with("msg_"),
+        "{accepted:?}"
+    );
+    for sent in receiver.received() {
+        assert_eq!(sent.header("webhook-id"), accepted.header("webhook-id"));
     }
     // The progress is committed for the next leader.
-    let event = Timestamp(taken.event()["timeNano"].as_i64().unwrap());
+    let event = Timestamp(accepted.event()["timeNano"].as_i64().unwrap());
     WAIT.poll(|| {
         let state = server.control.state();
         let progress = &state.webhook("ops").unwrap().progress;
@@ -65,17 +69,17 @@ async fn flapping_service_raises_an_alert_that_is_delivered() {
             .control
             .run_task(web, Slot::Replica(slot), here, TaskState::Failed);
     }
-    let told = WAIT.poll(|| receiver.taken("alert")).await.event();
-    assert_eq!(told["Action"], "begin");
-    assert_eq!(told["Actor"]["ID"], "service-flapping");
-    let output = &told["Actor"]["Attributes"];
+    let event = WAIT.poll(|| receiver.accepted("alert")).await.event();
+    assert_eq!(event["Action"], "begin");
+    assert_eq!(event["Actor"]["ID"], "service-flapping");
+    let output = &event["Actor"]["Attributes"];
     assert_eq!([&output["about"], &output["severity"]], ["web", "warning"]);
     let status = server.get("/swarmr/v1/status").await.expect(200).json();
     assert_eq!(status["alerts"][0]["id"], "service-flapping", "{status}");
 }
 
 #[tokio::test]
-async fn webhooks_are_listed_without_secrets_and_can_be_tried() {
+async fn webhooks_are_listed_without_secrets_and_can_be_tested() {
     let server = Server::manager();
     let receiver = Receiver::start();
     let key = format!("whsec_{}", STANDARD.encode([9; 24]));
@@ -91,18 +95,26 @@ async fn webhooks_are_listed_without_secrets_and_can_be_tried() {
     assert!(!text.contains("t0ken") && !text.contains("whsec"), "{text}");
 
     let path = "/swarmr/v1/webhooks/ops/test";
-    let tested = server.ask("POST", path, "").await.expect(200).json();
+    let tested = server
+        .http_request("POST", path, "")
+        .await
+        .expect(200)
+        .json();
     assert_eq!(tested, json!({"Trouble": ""}));
-    let sent = receiver.taken("webhook").unwrap();
+    let sent = receiver.accepted("webhook").unwrap();
     assert!(sent.is_signed_with(&key), "{sent:?}");
     receiver.refuse(true);
-    let tested = server.ask("POST", path, "").await.expect(200).json();
+    let tested = server
+        .http_request("POST", path, "")
+        .await
+        .expect(200)
+        .json();
     let trouble = tested["Trouble"].as_str().unwrap();
     assert!(trouble.contains("500"), "{trouble}");
 
     let path = "/swarmr/v1/webhooks/ops";
-    server.ask("DELETE", path, "").await.expect(204);
-    server.ask("DELETE", path, "").await.expect(404);
+    server.http_request("DELETE", path, "").await.expect(204);
+    server.http_request("DELETE", path, "").await.expect(404);
     let listed = server.get("/swarmr/v1/webhooks").await.expect(200).json();
     assert_eq!(listed, json!([]));
 }
@@ -120,24 +132,28 @@ async fn each_format_is_used_for_tests_and_events() {
             .await
             .expect(201);
         let path = format!("/swarmr/v1/webhooks/{format}/test");
-        let tested = server.ask("POST", &path, "").await.expect(200).json();
+        let tested = server
+            .http_request("POST", &path, "")
+            .await
+            .expect(200)
+            .json();
         assert_eq!(tested, json!({"Trouble": ""}));
     }
     let config = json!({"Name": "c", "Data": "Yw=="});
     server.post("/configs/create", &config).await.expect(201);
     for (format, receiver) in &formats {
-        let got = WAIT
-            .poll(|| Some(receiver.got()).filter(|got| got.len() == 2))
+        let received = WAIT
+            .poll(|| Some(receiver.received()).filter(|received| received.len() == 2))
             .await;
-        let titles = got.iter().map(|got| match *format {
-            "slack" => got.event()["text"].clone(),
-            "discord" => got.event()["embeds"][0]["title"].clone(),
-            _ => got.header("x-title").into(),
+        let titles = received.iter().map(|received| match *format {
+            "slack" => received.event()["text"].clone(),
+            "discord" => received.event()["embeds"][0]["title"].clone(),
+            _ => received.header("x-title").into(),
         });
         let test = format!("webhook {format}: test");
         assert_eq!(Vec::from_iter(titles), [test.as_str(), "config c: create"]);
     }
-    let ntfy = formats[2].1.got().remove(0);
+    let ntfy = formats[2].1.received().remove(0);
     assert_eq!(ntfy.header("content-type"), "text/plain; charset=utf-8");
     assert!(ntfy.body.starts_with(b"Reported by swarmr"), "{ntfy:?}");
 }
@@ -162,7 +178,7 @@ async fn the_authorization_header_is_the_newest_version_of_a_secret() {
     receiver.refuse(true);
     let config = json!({"Name": "c", "Data": "Yw=="});
     server.post("/configs/create", &config).await.expect(201);
-    let refused = WAIT.poll(|| receiver.got().pop()).await;
+    let refused = WAIT.poll(|| receiver.received().pop()).await;
     assert_eq!(refused.header("authorization"), "Bearer hunter2");
     let previous = server.control.state().find_secret("token").unwrap().clone();
     server.control.apply(Op::RenewSecret {
@@ -174,9 +190,9 @@ async fn the_authorization_header_is_the_newest_version_of_a_secret() {
             ..previous.spec.clone()
         }),
     });
-    let is_renewed = |got: &Got| got.header("authorization") == "Bearer new";
+    let is_renewed = |received: &Delivery| received.header("authorization") == "Bearer new";
     let retried = WAIT
-        .poll(|| receiver.got().into_iter().find(is_renewed))
+        .poll(|| receiver.received().into_iter().find(is_renewed))
         .await;
     assert_eq!(retried.header("webhook-id"), refused.header("webhook-id"));
 }

@@ -23,7 +23,7 @@ pub(super) fn swarmr() -> &'static Path {
 }
 
 /// Creates a two-node cluster with services, task history, a network, a config and a secret.
-async fn furnished() -> Server {
+async fn populated_server() -> Server {
     let server = Server::manager();
     let here = Recorded::load("api-1.41").node;
     let other = NodeId::from_bits(u128::MAX / 9);
@@ -113,9 +113,9 @@ async fn furnished() -> Server {
 }
 
 #[tokio::test]
-async fn both_programs_show_the_same() {
+async fn output_matches_the_docker_cli() {
     let Some(docker) = docker() else { return };
-    let server = furnished().await;
+    let server = populated_server().await;
     let commands: &[&[&str]] = &[
         &["node", "ls"],
         &["node", "ls", "-q"],
@@ -197,7 +197,7 @@ async fn both_programs_show_the_same() {
 }
 
 #[tokio::test]
-async fn both_programs_make_the_same_service_of_the_same_flags() {
+async fn service_create_builds_the_same_spec_as_the_docker_cli() {
     let Some(docker) = docker() else { return };
     let server = Server::manager();
     let network = [
@@ -243,7 +243,7 @@ async fn both_programs_make_the_same_service_of_the_same_flags() {
 }
 
 #[tokio::test]
-async fn both_programs_change_a_service_in_the_same_way() {
+async fn service_update_builds_the_same_spec_as_the_docker_cli() {
     let Some(docker) = docker() else { return };
     let server = Server::manager();
     let network = [
@@ -284,8 +284,8 @@ async fn both_programs_change_a_service_in_the_same_way() {
     ];
     let mut wrong = Vec::new();
     for flags in updates {
-        let theirs = updated(&docker, &server, flags).await;
-        let ours = updated(swarmr(), &server, flags).await;
+        let theirs = spec_after_update(&docker, &server, flags).await;
+        let ours = spec_after_update(swarmr(), &server, flags).await;
         differences("", &ours, &theirs)
             .into_iter()
             .for_each(|found| wrong.push(format!("{flags}: {found}")));
@@ -306,11 +306,11 @@ async fn created(program: &Path, server: &Server, flags: &str) -> Value {
     arguments.extend(flags.split_whitespace());
     let (success, _, stderr) = run(program, server, &arguments).await;
     assert!(success, "{} {flags}: {stderr}", program.display());
-    taken(server).await
+    take_spec(server).await
 }
 
 /// Returns the spec that a CLI builds for `service update`, starting from a fixed one.
-async fn updated(program: &Path, server: &Server, flags: &str) -> Value {
+async fn spec_after_update(program: &Path, server: &Server, flags: &str) -> Value {
     let before = "service create -d --name web --replicas 2 -l a=1 -l b=2 -e A=1 -e B=2 -p 8080:80 \
         --constraint node.labels.x==y --mount type=volume,source=v,target=/v --host db:10.0.0.5 \
         --dns 9.9.9.9 --cap-drop CHOWN --sysctl x=1 --ulimit nofile=1:2 --limit-memory 64m \
@@ -323,11 +323,11 @@ async fn updated(program: &Path, server: &Server, flags: &str) -> Value {
     arguments.push("web");
     let (success, _, stderr) = run(program, server, &arguments).await;
     assert!(success, "{} {flags}: {stderr}", program.display());
-    taken(server).await
+    take_spec(server).await
 }
 
 /// Returns the service's stored spec without its empty values, and removes the service.
-async fn taken(server: &Server) -> Value {
+async fn take_spec(server: &Server) -> Value {
     let state = server.control.state();
     let spec = state.find_service("web").unwrap().spec.clone();
     let mut spec = serde_json::to_value(&*spec).unwrap();

@@ -27,7 +27,7 @@ pub(super) fn node() -> Value {
 
 /// One request as it came.
 #[derive(Debug, Clone)]
-pub(super) struct Asked {
+pub(super) struct RecordedRequest {
     /// `GET /nodes`, with the query.
     pub(super) line: String,
     pub(super) request_id: String,
@@ -38,21 +38,21 @@ pub(super) struct Asked {
 /// A daemon of prepared answers. Ends with the test.
 pub(super) struct Canned {
     dir: tempfile::TempDir,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    received: Arc<Mutex<Vec<RecordedRequest>>>,
     server: Option<JoinHandle<()>>,
 }
 
 /// Answers to requests whose line begins with the text, in order; the last one stays.
-type Answers = Vec<(String, VecDeque<(u16, String)>)>;
+type CannedResponses = Vec<(String, VecDeque<(u16, String)>)>;
 
 impl Canned {
     /// Answers each request whose line begins with a key with the next of its answers: a status
     /// and a body. The longest key counts; anything else is 404.
-    pub(super) fn start(answers: &[(&str, &[(u16, &str)])]) -> Self {
+    pub(super) fn start(responses: &[(&str, &[(u16, &str)])]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(dir.path().join("docker.sock")).unwrap();
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let mut answers: Answers = answers
+        let received = Arc::new(Mutex::new(Vec::new()));
+        let mut responses: CannedResponses = responses
             .iter()
             .map(|(key, all)| {
                 let all = all
@@ -61,41 +61,41 @@ impl Canned {
                 ((*key).to_owned(), all.collect())
             })
             .collect();
-        answers.sort_by_key(|(key, _)| std::cmp::Reverse(key.len()));
-        let remembered = asked.clone();
+        responses.sort_by_key(|(key, _)| std::cmp::Reverse(key.len()));
+        let remembered = received.clone();
         let server = std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let Ok(stream) = stream else { return };
-                if !serve(stream, &mut answers, &remembered) {
+                if !serve(stream, &mut responses, &remembered) {
                     return;
                 }
             }
         });
         Self {
             dir,
-            asked,
+            received,
             server: Some(server),
         }
     }
 
     /// Like [`Self::start`], with one successful JSON answer for each key.
-    pub(super) fn with_json(answers: &[(&str, Value)]) -> Self {
-        let bodies: Vec<String> = answers.iter().map(|(_, body)| body.to_string()).collect();
+    pub(super) fn with_json(responses: &[(&str, Value)]) -> Self {
+        let bodies: Vec<String> = responses.iter().map(|(_, body)| body.to_string()).collect();
         let lists: Vec<_> = bodies.iter().map(|body| [(200, body.as_str())]).collect();
-        let keys = answers.iter().map(|(key, _)| *key);
-        let answers: Vec<_> = keys.zip(lists.iter().map(|it| &it[..])).collect();
-        Self::start(&answers)
+        let keys = responses.iter().map(|(key, _)| *key);
+        let responses: Vec<_> = keys.zip(lists.iter().map(|it| &it[..])).collect();
+        Self::start(&responses)
     }
 
     /// Returns the JSON body of the last request whose line begins with `start`.
     pub(super) fn sent(&self, start: &str) -> Value {
-        let asked = self.asked();
-        let request = asked.iter().rfind(|it| it.line.starts_with(start));
+        let received = self.received();
+        let request = received.iter().rfind(|it| it.line.starts_with(start));
         serde_json::from_str(&request.expect(start).body).unwrap()
     }
 
     /// Runs the program with arguments that are separated by spaces.
-    pub(super) fn run_line(&self, line: &str) -> Ran {
+    pub(super) fn run_line(&self, line: &str) -> CliOutput {
         self.run(&line.split(' ').collect::<Vec<_>>())
     }
 
@@ -107,15 +107,15 @@ impl Canned {
     }
 
     /// Asserts that a command fails with this exit code, and with this text in its message.
-    pub(super) fn assert_fails(&self, line: &str, code: i32, says: &str) {
+    pub(super) fn assert_fails(&self, line: &str, code: i32, expected_text: &str) {
         let ran = self.run_line(line);
         assert_eq!(ran.code, code, "{line}: {}", ran.stderr);
-        assert!(ran.stderr.contains(says), "{line}: {}", ran.stderr);
+        assert!(ran.stderr.contains(expected_text), "{line}: {}", ran.stderr);
     }
 
     /// Returns the line of the last request.
     pub(super) fn last_line(&self) -> String {
-        self.asked().pop().unwrap().line
+        self.received().pop().unwrap().line
     }
 
     pub(super) fn socket(&self) -> PathBuf {
@@ -123,12 +123,12 @@ impl Canned {
     }
 
     /// Everything that was asked so far.
-    pub(super) fn asked(&self) -> Vec<Asked> {
-        self.asked.lock().unwrap().clone()
+    pub(super) fn received(&self) -> Vec<RecordedRequest> {
+        self.received.lock().unwrap().clone()
     }
 
     /// Runs the program against this daemon.
-    pub(super) fn run(&self, arguments: &[&str]) -> Ran {
+    pub(super) fn run(&self, arguments: &[&str]) -> CliOutput {
         run_with(&self.socket(), arguments)
     }
 }
@@ -147,14 +147,14 @@ impl Drop for Canned {
 
 /// How a run of the program ended.
 #[derive(Debug)]
-pub(super) struct Ran {
+pub(super) struct CliOutput {
     pub(super) code: i32,
     pub(super) stdout: String,
     pub(super) stderr: String,
 }
 
 /// Runs the program with a socket and no surroundings.
-pub(super) fn run_with(socket: &std::path::Path, arguments: &[&str]) -> Ran {
+pub(super) fn run_with(socket: &std::path::Path, arguments: &[&str]) -> CliOutput {
     // `init` and `join` create a context there.
     let docker_config = tempfile::tempdir().unwrap();
     let Output {
@@ -169,7 +169,7 @@ pub(super) fn run_with(socket: &std::path::Path, arguments: &[&str]) -> Ran {
         .args(arguments)
         .output()
         .unwrap();
-    Ran {
+    CliOutput {
         code: status.code().unwrap_or(-1),
         stdout: String::from_utf8(stdout).unwrap(),
         stderr: String::from_utf8(stderr).unwrap(),
@@ -177,7 +177,11 @@ pub(super) fn run_with(socket: &std::path::Path, arguments: &[&str]) -> Ran {
 }
 
 /// Answers one request; false for an empty one.
-fn serve(stream: UnixStream, answers: &mut Answers, asked: &Mutex<Vec<Asked>>) -> bool {
+fn serve(
+    stream: UnixStream,
+    responses: &mut CannedResponses,
+    received: &Mutex<Vec<RecordedRequest>>,
+) -> bool {
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
     if reader.read_line(&mut line).unwrap_or(0) == 0 {
@@ -202,7 +206,7 @@ fn serve(stream: UnixStream, answers: &mut Answers, asked: &Mutex<Vec<Asked>>) -
     let mut body = vec![0; length];
     reader.read_exact(&mut body).unwrap();
     let line = line.trim_end().trim_end_matches(" HTTP/1.1").to_owned();
-    let answer = answers
+    let answer = responses
         .iter_mut()
         .find(|(key, _)| line.starts_with(key.as_str()))
         .map(|(_, all)| {
@@ -215,7 +219,7 @@ fn serve(stream: UnixStream, answers: &mut Answers, asked: &Mutex<Vec<Asked>>) -
     let (status, text) = answer
         .flatten()
         .unwrap_or((404, format!(r#"{{"message":"no such object: {line}"}}"#)));
-    asked.lock().unwrap().push(Asked {
+    received.lock().unwrap().push(RecordedRequest {
         line,
         request_id,
         registry_auth,

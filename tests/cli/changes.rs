@@ -6,21 +6,21 @@ use super::against_api::swarmr;
 use crate::api::harness::{Server, run};
 
 /// Runs `swarmr`, asserts that it succeeds, and returns its output.
-async fn ours(server: &Server, arguments: &[&str]) -> String {
+async fn run_swarmr(server: &Server, arguments: &[&str]) -> String {
     let (success, stdout, stderr) = run(swarmr(), server, arguments).await;
     assert!(success, "{arguments:?}: {stderr}");
     stdout
 }
 
 #[tokio::test]
-async fn services_are_steered_from_the_command_line() {
+async fn service_actions_work_from_the_cli() {
     let server = Server::manager();
     let create = "service create -d --name web --replicas 2 --update-steps 50%,100% \
         --update-progress-deadline 2m --rollback-progress-deadline 0 --update-step-delay 1h \
         --restart-delay 1s --restart-max-delay 1m --restart-backoff 3 --restart-reset 5m \
         --revisions-limit 4 web:1";
-    ours(&server, &create.split_whitespace().collect::<Vec<_>>()).await;
-    let shown = ours(&server, &["service", "inspect", "web"]).await;
+    run_swarmr(&server, &create.split_whitespace().collect::<Vec<_>>()).await;
+    let shown = run_swarmr(&server, &["service", "inspect", "web"]).await;
     let shown: Value = serde_json::from_str(&shown).unwrap();
     let minute = 60_000_000_000_i64;
     assert_eq!(
@@ -34,42 +34,42 @@ async fn services_are_steered_from_the_command_line() {
             "RevisionsLimit": 4
         })
     );
-    ours(
+    run_swarmr(
         &server,
         &["service", "update", "-d", "--image", "web:2", "web"],
     )
     .await;
-    let history = ours(&server, &["service", "history", "web"]).await;
+    let history = run_swarmr(&server, &["service", "history", "web"]).await;
     assert!(history.contains("2 (current)"), "{history}");
     assert!(history.contains("image web:1 to web:2"), "{history}");
-    ours(&server, &["service", "pause", "web"]).await;
+    run_swarmr(&server, &["service", "pause", "web"]).await;
     let (success, _, stderr) = run(swarmr(), &server, &["service", "promote", "-d", "web"]).await;
     assert!(
         !success && stderr.contains("does not wait for a promotion"),
         "{stderr}"
     );
-    ours(&server, &["service", "resume", "-d", "web"]).await;
-    ours(
+    run_swarmr(&server, &["service", "resume", "-d", "web"]).await;
+    run_swarmr(
         &server,
         &["service", "rollback", "-d", "--to-revision", "1", "web"],
     )
     .await;
-    let first = ours(&server, &["service", "inspect", "--revision", "2", "web"]).await;
+    let first = run_swarmr(&server, &["service", "inspect", "--revision", "2", "web"]).await;
     assert!(first.contains("web:2"), "{first}");
     let pretty = ["service", "inspect", "--pretty", "--revision", "2", "web"];
-    assert!(ours(&server, &pretty).await.contains("web:2"));
-    ours(&server, &["service", "stop", "web"]).await;
-    let list = ours(&server, &["service", "ls"]).await;
+    assert!(run_swarmr(&server, &pretty).await.contains("web:2"));
+    run_swarmr(&server, &["service", "stop", "web"]).await;
+    let list = run_swarmr(&server, &["service", "ls"]).await;
     assert!(list.contains("0/2 (stopped)"), "{list}");
-    ours(&server, &["service", "start", "-d", "web"]).await;
+    run_swarmr(&server, &["service", "start", "-d", "web"]).await;
     let (success, _, stderr) = run(swarmr(), &server, &["service", "restart", "-d", "web"]).await;
     assert!(!success && stderr.contains("is not finished"), "{stderr}");
-    ours(
+    run_swarmr(
         &server,
         &["service", "update", "-d", "--update-steps", "none", "web"],
     )
     .await;
-    let shown = ours(&server, &["service", "inspect", "web"]).await;
+    let shown = run_swarmr(&server, &["service", "inspect", "web"]).await;
     let shown: Value = serde_json::from_str(&shown).unwrap();
     let update = &shown[0]["Spec"]["Swarmr"]["Update"];
     assert_eq!(update.get("Steps"), None, "{update}");
@@ -77,7 +77,7 @@ async fn services_are_steered_from_the_command_line() {
 }
 
 #[tokio::test]
-async fn another_file_rolls_the_services_and_labels_do_not() {
+async fn new_file_content_triggers_a_rollout_and_labels_do_not() {
     let server = Server::manager();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("payload");
@@ -85,15 +85,15 @@ async fn another_file_rolls_the_services_and_labels_do_not() {
     let file = file.to_str().unwrap();
     for kind in ["secret", "config"] {
         let inspect = [kind, "inspect", "-f", "{{.ID}} {{json .Spec.Labels}}", "it"];
-        let old = ours(&server, &[kind, "create", "-l", "a=b", "it", file]).await;
+        let old = run_swarmr(&server, &[kind, "create", "-l", "a=b", "it", file]).await;
         let flag = format!("--{kind}");
         let create = [
             "service", "create", "-d", "--name", kind, &flag, "it", "web:1",
         ];
-        ours(&server, &create).await;
+        run_swarmr(&server, &create).await;
         let labels = ["--label-add", "c=d", "--label-rm", "a"];
-        ours(&server, &[&[kind, "update", "it"], &labels[..]].concat()).await;
-        let shown = ours(&server, &inspect).await;
+        run_swarmr(&server, &[&[kind, "update", "it"], &labels[..]].concat()).await;
+        let shown = run_swarmr(&server, &inspect).await;
         assert_eq!(shown.trim(), format!("{} {{\"c\":\"d\"}}", old.trim()));
         let (success, new, output) = run(swarmr(), &server, &[kind, "update", "it", file]).await;
         assert!(success && new != old, "{output}");
@@ -101,7 +101,7 @@ async fn another_file_rolls_the_services_and_labels_do_not() {
             output.contains(&format!("services that use it: {kind}")),
             "{output}"
         );
-        let shown = ours(&server, &inspect).await;
+        let shown = run_swarmr(&server, &inspect).await;
         assert_eq!(shown.trim(), format!("{} {{\"c\":\"d\"}}", new.trim()));
         let (success, _, output) = run(swarmr(), &server, &[kind, "update", "it"]).await;
         assert!(!success && output.contains("nothing to change"), "{output}");

@@ -46,7 +46,7 @@ fn command_continues_after_a_failure_and_reports_all() {
 }
 
 #[test]
-fn exit_codes_follow_what_went_wrong() {
+fn exit_code_reflects_the_error_kind() {
     let refusals: [(u16, &str, i32); 8] = [
         (400, r#"{"message":"name: got \"\": wrong"}"#, 1),
         (404, r#"{"message":"service x not found"}"#, 3),

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::against_api::swarmr;
-use super::canned::{Canned, NODE, Ran};
+use super::canned::{Canned, CliOutput, NODE};
 use crate::api::harness::{Server, run};
 
 /// Has a character of each kind that must be escaped.
@@ -237,9 +237,9 @@ fn daemon(text: &str) -> Canned {
 }
 
 /// Asserts that `hostile` shows the escaped text, and has exactly the control characters of `harmless`.
-fn assert_escaped(command: &str, hostile: &Ran, harmless: &Ran) {
-    let output = |ran: &Ran| format!("{}{}", ran.stdout, ran.stderr);
-    let controls = |ran: &Ran| {
+fn assert_escaped(command: &str, hostile: &CliOutput, harmless: &CliOutput) {
+    let output = |ran: &CliOutput| format!("{}{}", ran.stdout, ran.stderr);
+    let controls = |ran: &CliOutput| {
         let mut text = output(ran);
         text.retain(|it| it.is_control() || matches!(it, '\u{2028}' | '\u{202e}'));
         text

@@ -16,6 +16,6 @@ fn a_stream_that_dropped_events_is_reported_and_resumed() {
     let ran = daemon.run(&["events", "--format", "{{.Actor.ID}}"]);
     assert_eq!((ran.code, ran.stdout.as_str()), (0, "a\nb\n"), "{ran:?}");
     assert!(ran.stderr.contains("events were dropped"), "{ran:?}");
-    let resumed = daemon.asked().pop().unwrap().line;
+    let resumed = daemon.received().pop().unwrap().line;
     assert!(resumed.contains("since=5.000000007"), "{resumed}");
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::canned::Canned;
 
 fn last_body(daemon: &Canned) -> Value {
-    serde_json::from_str(&daemon.asked().pop().unwrap().body).unwrap()
+    serde_json::from_str(&daemon.received().pop().unwrap().body).unwrap()
 }
 
 #[test]

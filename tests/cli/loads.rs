@@ -58,7 +58,7 @@ h1        1GiB / 8GiB   1.5 / 2   1GiB / 4GiB   -          -           -        
 }
 
 #[test]
-fn one_service_or_node_is_shown_with_what_it_has_used() {
+fn single_service_or_node_is_shown_with_usage_history() {
     let report = report().to_string();
     let daemon = Canned::start(&[("GET /swarmr/v1/load", &[(200, &report)])]);
     let ran = daemon.run(&["node", "stats", "h1", "--since", "10m"]);
@@ -74,9 +74,9 @@ fn one_service_or_node_is_shown_with_what_it_has_used() {
     );
     assert!(shown[8].starts_with("web.2 "), "{shown:?}");
     daemon.run(&["service", "stats", "web"]);
-    let asked: Vec<String> = daemon.asked().into_iter().map(|it| it.line).collect();
+    let received: Vec<String> = daemon.received().into_iter().map(|it| it.line).collect();
     assert_eq!(
-        asked,
+        received,
         [
             "GET /swarmr/v1/load?node=h1&since=10m",
             "GET /swarmr/v1/load?service=web&since=1h"

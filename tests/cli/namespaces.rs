@@ -88,8 +88,8 @@ fn names_and_ids_reach_only_the_namespaces_objects() {
         ),
     ] {
         daemon.output(line);
-        let asked = daemon.asked();
-        let removal = asked.iter().rfind(|it| it.line.starts_with("DELETE"));
+        let received = daemon.received();
+        let removal = received.iter().rfind(|it| it.line.starts_with("DELETE"));
         assert_eq!(removal.unwrap().line, request, "{line}");
     }
 }
@@ -105,7 +105,12 @@ fn a_wrong_namespace_changes_nothing() {
     );
     daemon.assert_fails("-n default service rm c9p5", 3, "belongs to namespace team");
     daemon.assert_fails("-n team node drain h1", 2, "--namespace cannot be used");
-    assert!(daemon.asked().iter().all(|it| it.line.starts_with("GET ")));
+    assert!(
+        daemon
+            .received()
+            .iter()
+            .all(|it| it.line.starts_with("GET "))
+    );
 }
 
 #[test]
@@ -197,7 +202,7 @@ fn grants_limit_a_user_to_namespaces() {
         daemon.output("user ls --format {{.Role}}"),
         "team=operator\n"
     );
-    for (line, says) in [
+    for (line, expected_text) in [
         ("user update --role admin ann", "Add --cluster-wide."),
         ("user update --grant a ann", "--grant a has no role"),
         ("user update --grant a=root ann", "viewer or operator"),
@@ -212,6 +217,6 @@ fn grants_limit_a_user_to_namespaces() {
         ("client create ci", "--role"),
         ("ui --grant a=admin", "viewer or operator"),
     ] {
-        daemon.assert_fails(line, 2, says);
+        daemon.assert_fails(line, 2, expected_text);
     }
 }

@@ -24,14 +24,14 @@ fn nodes_are_listed_with_this_one_marked() {
     assert_eq!(ran.stderr, "");
     let quiet = daemon.run(&["node", "ls", "-q", "--filter", "role=manager"]);
     assert_eq!(quiet.stdout, format!("{NODE}\n"));
-    let asked = daemon.asked();
+    let received = daemon.received();
     assert_eq!(
-        asked.last().unwrap().line,
+        received.last().unwrap().line,
         "GET /nodes?filters=%7B%22role%22%3A%7B%22manager%22%3Atrue%7D%7D"
     );
-    assert_eq!(asked[0].request_id.len(), 16);
-    assert_eq!(asked[0].request_id, asked[1].request_id);
-    assert_ne!(asked[0].request_id, asked[2].request_id);
+    assert_eq!(received[0].request_id.len(), 16);
+    assert_eq!(received[0].request_id, received[1].request_id);
+    assert_ne!(received[0].request_id, received[2].request_id);
 }
 
 #[test]
@@ -65,8 +65,11 @@ fn drain_reports_remaining_tasks_and_why() {
     ] {
         assert!(ran.stderr.contains(output), "{output}: {}", ran.stderr);
     }
-    let asked = daemon.asked();
-    let update = asked.iter().find(|it| it.line.starts_with("POST")).unwrap();
+    let received = daemon.received();
+    let update = received
+        .iter()
+        .find(|it| it.line.starts_with("POST"))
+        .unwrap();
     assert!(
         update.line.ends_with("&drainTimeout=300000000000ns"),
         "{}",
@@ -79,7 +82,7 @@ fn drain_reports_remaining_tasks_and_why() {
 }
 
 #[test]
-fn join_tokens_are_shown_and_replaced_in_both_wordings() {
+fn join_tokens_are_shown_and_rotated_with_both_command_forms() {
     let swarm = json!({
         "ID": "0r61qt5yov4jm06jyqxgzw3bz", "Version": {"Index": 10},
         "CreatedAt": "2026-11-23T02:29:23Z", "UpdatedAt": "2026-11-23T02:29:23Z",
@@ -98,18 +101,18 @@ fn join_tokens_are_shown_and_replaced_in_both_wordings() {
     ]);
     let quiet = daemon.run(&["join-token", "-q", "worker"]);
     assert_eq!(quiet.stdout, "SWMTKN-1-w\n");
-    let told = daemon.run(&["swarm", "join-token", "--rotate", "manager"]);
+    let output = daemon.run(&["swarm", "join-token", "--rotate", "manager"]);
     assert!(
-        told.stdout
+        output
+            .stdout
             .contains("    swarmr join --token SWMTKN-1-m 10.0.0.1:2377\n"),
         "{}",
-        told.stdout
+        output.stdout
     );
     assert!(
-        daemon
-            .asked()
-            .iter()
-            .any(|asked| asked.line == "POST /swarm/update?version=10&rotateManagerToken=true")
+        daemon.received().iter().any(
+            |received| received.line == "POST /swarm/update?version=10&rotateManagerToken=true"
+        )
     );
     assert_eq!(daemon.run(&["swarm", "ca"]).stdout, "PEM\n");
     assert_eq!(daemon.run(&["swarm", "update"]).code, 2);
@@ -136,9 +139,9 @@ fn init_and_join_use_the_daemon_that_runs() {
         ran.stderr
     );
     let join = daemon
-        .asked()
+        .received()
         .into_iter()
-        .find(|asked| asked.line == "POST /swarm/join")
+        .find(|received| received.line == "POST /swarm/join")
         .unwrap();
     let sent: Value = serde_json::from_str(&join.body).unwrap();
     assert_eq!(sent["JoinToken"], "SWMTKN-1-abc");

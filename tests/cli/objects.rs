@@ -40,7 +40,7 @@ fn daemon() -> Canned {
     ])
 }
 
-fn words(text: &str) -> Vec<String> {
+fn normalized_lines(text: &str) -> Vec<String> {
     let line = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
     text.lines().map(line).collect()
 }
@@ -50,18 +50,18 @@ fn objects_are_listed_and_inspected() {
     let daemon = daemon();
     assert_eq!(daemon.output("namespace ls -q"), "default\nteam\n");
     assert_eq!(
-        words(&daemon.output("namespace ls"))[2],
+        normalized_lines(&daemon.output("namespace ls"))[2],
         "team 3/10 2 25% 1"
     );
     assert_eq!(
-        words(&daemon.output("-n team selector ls")),
+        normalized_lines(&daemon.output("-n team selector ls")),
         [
             "NAME SELECTOR NETWORK ADDRESS PORTS MEMBERS",
             "front colour=blue net 10.0.1.2 80->8080/tcp, 53/udp 0/1"
         ]
     );
     assert_eq!(
-        words(&daemon.output("network policy ls"))[1],
+        normalized_lines(&daemon.output("network policy ls"))[1],
         "db all tasks denied 1 rule db"
     );
     assert_eq!(daemon.output("-n team network policy ls -q"), "");
@@ -176,7 +176,7 @@ fn a_policy_distinguishes_denied_from_unrestricted() {
 #[test]
 fn bad_input_writes_nothing() {
     let daemon = daemon();
-    for (line, code, says) in [
+    for (line, code, expected_text) in [
         ("namespace create a --quota cpus=1", 2, "--quota"),
         ("namespace create a --weight -1", 2, "-1"),
         (
@@ -199,7 +199,12 @@ fn bad_input_writes_nothing() {
             "cannot be used with",
         ),
     ] {
-        daemon.assert_fails(line, code, says);
+        daemon.assert_fails(line, code, expected_text);
     }
-    assert!(daemon.asked().iter().all(|it| it.line.starts_with("GET ")));
+    assert!(
+        daemon
+            .received()
+            .iter()
+            .all(|it| it.line.starts_with("GET "))
+    );
 }

@@ -82,9 +82,9 @@ fn exec_and_cp_reach_the_named_container() {
         ("-d --container log", "c-log"),
     ] {
         daemon.output(&format!("service exec {flags} web true"));
-        let asked = daemon.asked();
+        let received = daemon.received();
         assert_eq!(
-            asked[asked.len() - 2].line,
+            received[received.len() - 2].line,
             format!("POST /containers/{container}/exec")
         );
     }
@@ -170,7 +170,7 @@ fn a_wait_counts_the_old_tasks_below_a_partition() {
     daemon.output("service update --wait-timeout 30s --env-add A=1 web");
     assert!(
         daemon
-            .asked()
+            .received()
             .iter()
             .any(|it| it.line.starts_with("GET /tasks?filters=%7B%22_up-to-date"))
     );

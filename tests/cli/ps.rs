@@ -110,7 +110,7 @@ fn logs_finds_services_tasks_and_containers_and_prefixes_only_replicas() {
     ] {
         let ran = daemon.run(&["logs", "-f", "--tail", "5", name]);
         assert_eq!(ran.stdout, "hello\n", "{name}: {}", ran.stderr);
-        let last = daemon.asked().pop().unwrap().line;
+        let last = daemon.received().pop().unwrap().line;
         assert!(last.starts_with(request.as_str()), "{name}: {last}");
         assert!(
             last.contains("tail=5") && last.contains("follow=1"),

@@ -12,7 +12,7 @@ use crate::api::containers::Cluster;
 use crate::api::harness::{WAIT_LIMIT, run};
 
 #[tokio::test]
-async fn ports_of_this_machine_lead_into_a_container_of_another_node() {
+async fn local_ports_are_forwarded_to_a_container_on_another_node() {
     let cluster = Cluster::start().await;
     // The fake engines' containers share this process's network namespace.
     let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -42,12 +42,12 @@ async fn ports_of_this_machine_lead_into_a_container_of_another_node() {
         for (client, application) in &mut clients {
             client.write_all(b"question").await.unwrap();
             client.shutdown().await.unwrap();
-            let mut heard = String::new();
-            application.read_to_string(&mut heard).await.unwrap();
+            let mut received = String::new();
+            application.read_to_string(&mut received).await.unwrap();
             application.write_all(b"answer").await.unwrap();
             application.shutdown().await.unwrap();
-            client.read_to_string(&mut heard).await.unwrap();
-            assert_eq!(heard, "questionanswer");
+            client.read_to_string(&mut received).await.unwrap();
+            assert_eq!(received, "questionanswer");
         }
         forwarding.kill().await.unwrap();
     };
@@ -55,7 +55,7 @@ async fn ports_of_this_machine_lead_into_a_container_of_another_node() {
 }
 
 #[tokio::test]
-async fn a_command_ends_as_the_one_in_the_container_did() {
+async fn exec_propagates_the_exit_code() {
     let cluster = Cluster::start().await;
     let reach = async |words: &[&str]| run(swarmr(), &cluster.server, words).await;
     let status = Command::new(swarmr())

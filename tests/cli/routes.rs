@@ -39,8 +39,11 @@ http://a.test        web:80              1          valid (cluster)   ok
 https://a.test/api   web:80 (weight 9)   1          failing (acme)    The host has no usable certificate.
 "
     );
-    let asked = daemon.asked();
-    assert_eq!(asked[0].line, "GET /swarmr/v1/routes?service=web&traffic=1");
+    let received = daemon.received();
+    assert_eq!(
+        received[0].line,
+        "GET /swarmr/v1/routes?service=web&traffic=1"
+    );
     assert_eq!(
         daemon.run_line("route ls -q").stdout,
         "a.test\na.test/api\n"

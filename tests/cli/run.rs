@@ -142,11 +142,11 @@ async fn run_replaces_changed_files_and_their_configs_go_with_the_service() {
 }
 
 #[test]
-fn run_refuses_what_makes_no_sense_before_it_changes_anything() {
+fn run_rejects_invalid_options_before_any_write() {
     let mut member = service(&Value::Null);
     member["Spec"]["Labels"] = json!({"com.docker.stack.namespace": "shop"});
     let daemon = Canned::with_json(&[("GET /services", json!([member]))]);
-    for (line, code, says) in [
+    for (line, code, expected_text) in [
         ("run -it web sh", 2, "swarmr service exec -it NAME sh"),
         ("run --rm web", 2, "swarmr service rm NAME"),
         ("run --domain a.test web", 2, "--http"),
@@ -167,9 +167,14 @@ fn run_refuses_what_makes_no_sense_before_it_changes_anything() {
             "{line}: {}",
             ran.stderr
         );
-        assert!(ran.stderr.contains(says), "{line}: {}", ran.stderr);
+        assert!(ran.stderr.contains(expected_text), "{line}: {}", ran.stderr);
     }
-    assert!(daemon.asked().iter().all(|it| it.line.starts_with("GET ")));
+    assert!(
+        daemon
+            .received()
+            .iter()
+            .all(|it| it.line.starts_with("GET "))
+    );
 }
 
 /// A cluster without services, in which a new one gets `tasks`, and `routes` in successive answers.
@@ -285,7 +290,7 @@ fn run_waits_for_the_tasks_the_certificate_and_a_response() {
 }
 
 #[test]
-fn run_says_why_the_url_does_not_answer() {
+fn run_explains_an_unreachable_url() {
     // None of these cases gets as far as sending a request.
     let listed = route("web.localhost", "/", "http://web.localhost");
     let mut failing = listed.clone();
@@ -299,7 +304,7 @@ fn run_says_why_the_url_does_not_answer() {
         "ready",
         "restarting at 02:30, 2nd time in a row, last exit: exit 1",
     );
-    for (tasks, route, limit, code, says) in [
+    for (tasks, route, limit, code, expected_text) in [
         (
             &crashing,
             &taken,
@@ -333,7 +338,7 @@ fn run_says_why_the_url_does_not_answer() {
             ran.stderr
         );
         assert!(
-            ran.stderr.contains(says) && ran.stderr.contains("swarmr logs web"),
+            ran.stderr.contains(expected_text) && ran.stderr.contains("swarmr logs web"),
             "{}",
             ran.stderr
         );

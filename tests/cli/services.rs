@@ -83,8 +83,8 @@ fn a_service_is_created_and_waited_for() {
         "{}",
         ran.stderr
     );
-    let asked = daemon.asked();
-    let create = asked.iter().find(|it| it.line.starts_with("POST"));
+    let received = daemon.received();
+    let create = received.iter().find(|it| it.line.starts_with("POST"));
     let sent: Value = serde_json::from_str(&create.unwrap().body).unwrap();
     assert_eq!(sent["Name"], "web");
     assert_eq!(
@@ -111,7 +111,7 @@ fn a_service_is_created_and_waited_for() {
 }
 
 #[test]
-fn an_update_is_written_with_what_the_spec_held_and_this_program_does_not_know() {
+fn update_preserves_unknown_spec_fields() {
     let shown = service(&Value::Null).to_string();
     let daemon = Canned::start(&[
         ("GET /services/web", &[(200, &shown)]),
@@ -120,8 +120,8 @@ fn an_update_is_written_with_what_the_spec_held_and_this_program_does_not_know()
     let ran = daemon.run(&["service", "update", "-d", "--image", "web:2", "web"]);
     assert_eq!(ran.code, 0, "{}", ran.stderr);
     assert_eq!(ran.stdout, "web\n");
-    let asked = daemon.asked();
-    let write = asked.last().unwrap();
+    let received = daemon.received();
+    let write = received.last().unwrap();
     assert_eq!(
         write.line,
         format!("POST /services/{SERVICE}/update?version=33")
@@ -143,7 +143,7 @@ fn conflicting_update_is_retried() {
     let ran = daemon.run(&["service", "scale", "-d", "web=4"]);
     assert_eq!(ran.code, 0, "{}", ran.stderr);
     assert_eq!(ran.stdout, "web scaled to 4\n");
-    assert_eq!(daemon.asked().len(), 4);
+    assert_eq!(daemon.received().len(), 4);
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn wait_for_unschedulable_tasks_ends_at_the_timeout() {
 }
 
 #[test]
-fn an_interrupted_wait_leaves_the_operation_going() {
+fn interrupted_wait_does_not_cancel_the_operation() {
     let daemon = unplaced();
     let mut child = Command::new(env!("CARGO_BIN_EXE_swarmr"))
         .env("SWARMR_SOCKET", daemon.socket())
@@ -280,8 +280,11 @@ fn replicated_services_are_rebalanced() {
         "{}",
         ran.stderr
     );
-    let asked = daemon.asked();
-    assert_eq!(asked.last().unwrap().line, "POST /services/web/rebalance");
+    let received = daemon.received();
+    assert_eq!(
+        received.last().unwrap().line,
+        "POST /services/web/rebalance"
+    );
     assert_eq!(daemon.run(&["service", "rebalance"]).code, 2);
 }
 

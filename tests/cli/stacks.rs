@@ -46,7 +46,7 @@ fn files_are_checked_and_printed_without_a_daemon() {
 }
 
 #[test]
-fn another_content_is_another_secret_and_services_get_it() {
+fn changed_content_creates_a_new_secret_and_updates_services() {
     let (_folder, path) =
         file("services: {web: {image: 'web:1', secrets: [key]}}\nsecrets: {key: {content: new}}\n");
     let held = json!([{"ID": "old", "Version": {"Index": 5}, "Spec": {"Name": "s_key"}},
@@ -67,10 +67,13 @@ fn another_content_is_another_secret_and_services_get_it() {
         ran.stdout,
         "Creating network s_default\nCreating secret s_key.2\nCreating service s_web\n"
     );
-    let asked = daemon.asked();
+    let received = daemon.received();
     let body = |line: &str| -> Value {
-        let asked = asked.iter().find(|asked| asked.line == line).unwrap();
-        serde_json::from_str(&asked.body).unwrap()
+        let received = received
+            .iter()
+            .find(|received| received.line == line)
+            .unwrap();
+        serde_json::from_str(&received.body).unwrap()
     };
     assert_eq!(body("POST /secrets/create")["Data"], "bmV3");
     let service = body("POST /services/create");
@@ -82,13 +85,13 @@ fn another_content_is_another_secret_and_services_get_it() {
 }
 
 #[test]
-fn files_made_to_break_their_readers_are_refused_with_the_place() {
+fn malicious_compose_files_are_rejected_with_a_location() {
     let mut bomb = "a0: &a0 [x,x,x,x,x,x,x,x,x]\n".to_owned();
     for level in 1..200 {
         let many = vec![format!("*a{}", level - 1); 9].join(",");
         bomb.push_str(&format!("a{level}: &a{level} [{many}]\n"));
     }
-    for (text, says) in [
+    for (text, expected_text) in [
         (bomb, "values"),
         (format!("services: {}", "[".repeat(10_000)), ":1: "),
         (" ".repeat(50 << 20), "larger than 16 MiB"),
@@ -100,7 +103,11 @@ fn files_made_to_break_their_readers_are_refused_with_the_place() {
         );
         assert_eq!(ran.code, 2, "{}", ran.stderr);
         let named = ran.stderr.contains(&path);
-        assert!(named && ran.stderr.contains(says), "{}", ran.stderr);
+        assert!(
+            named && ran.stderr.contains(expected_text),
+            "{}",
+            ran.stderr
+        );
     }
     let (folder, path) = file("services: {web: {image: 'web:1', container_name: mine}}\n");
     let ran = run_with(
@@ -225,7 +232,7 @@ fn each_service_gets_its_own_registry_credentials_when_a_shared_volume_reorders_
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
-    let requests = daemon.asked();
+    let requests = daemon.received();
     let created = requests
         .iter()
         .filter(|it| it.line == "POST /services/create");

@@ -71,7 +71,7 @@ fn users_are_created_changed_listed_and_removed() {
 #[test]
 fn a_password_is_never_an_argument_and_never_empty() {
     let daemon = daemon();
-    for (line, says) in [
+    for (line, expected_text) in [
         ("user create --role admin ann", "Use --password-stdin."),
         (
             "user create --role admin --password-stdin ann",
@@ -85,9 +85,9 @@ fn a_password_is_never_an_argument_and_never_empty() {
     ] {
         let ran = daemon.run_line(line);
         assert_eq!(ran.code, 2, "{line}");
-        assert!(ran.stderr.contains(says), "{line}: {}", ran.stderr);
+        assert!(ran.stderr.contains(expected_text), "{line}: {}", ran.stderr);
     }
-    assert!(daemon.asked().is_empty());
+    assert!(daemon.received().is_empty());
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn a_terminal_asks_twice_without_echo() {
             !is_created,
             "{shown}"
         );
-        assert_eq!(daemon.asked().len(), usize::from(is_created));
+        assert_eq!(daemon.received().len(), usize::from(is_created));
         if is_created {
             assert_eq!(daemon.sent("POST")["Password"], "hidden-1");
         }

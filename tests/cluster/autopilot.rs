@@ -6,7 +6,8 @@ use anyhow::{Result, ensure};
 use testhosts::{LocalNode, eventually};
 
 use super::look::{
-    SOON, cluster, create_config, create_config_soon, id, leader, nodes, run, settled, text,
+    WAIT_LIMIT, cluster, create_config, create_config_with_retry, id, leader, nodes, run, settled,
+    text,
 };
 use super::refusal::command;
 
@@ -22,7 +23,7 @@ fn permanently_lost_manager_is_replaced() {
     let local = cluster(1, 4).unwrap();
     let first = &local[0];
     run(first, "update --managers 3 --replace-manager-after 2s");
-    eventually("three managers are chosen", SOON, || {
+    eventually("three managers are chosen", WAIT_LIMIT, || {
         let managers = managers(first)?;
         ensure!(managers.len() == 3, "managers: {managers:?}");
         Ok(())
@@ -30,28 +31,28 @@ fn permanently_lost_manager_is_replaced() {
     .unwrap();
     let lost = leader(&local).unwrap();
     let lost_id = id(&local[lost]).unwrap();
-    let says = [
+    let phrases = [
         "managers automatically",
         "swarmr.manager=never",
         "update --managers 0",
     ];
     let by_hand = format!("node demote {lost_id}");
-    command(&by_hand, 4, &says).verify(first).unwrap();
+    command(&by_hand, 4, &phrases).verify(first).unwrap();
 
     local[lost].kill().unwrap();
-    let left = (0..4).filter(|place| *place != lost);
-    let left: Vec<&LocalNode> = left.map(|place| &local[place]).collect();
-    let wanted: Result<BTreeSet<String>> = left.iter().map(|node| id(node)).collect();
-    let wanted = wanted.unwrap();
-    eventually("the remaining node replaces it", SOON, || {
+    let left = (0..4).filter(|index| *index != lost);
+    let left: Vec<&LocalNode> = left.map(|index| &local[index]).collect();
+    let expected: Result<BTreeSet<String>> = left.iter().map(|node| id(node)).collect();
+    let expected = expected.unwrap();
+    eventually("the remaining node replaces it", WAIT_LIMIT, || {
         for node in &left {
             let managers = managers(node)?;
-            ensure!(managers == wanted, "{} sees {managers:?}", node.name());
+            ensure!(managers == expected, "{} sees {managers:?}", node.name());
         }
         Ok(())
     })
     .unwrap();
-    create_config_soon(left[2], "without-it").unwrap();
+    create_config_with_retry(left[2], "without-it").unwrap();
     // The cluster tolerates one failure again, and the lost manager returns as a worker.
     local[lost].start().unwrap();
     settled(&left, 4).unwrap();

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::eventually;
 
-use super::look::{BOUNDED, SOON, cluster, converged, leader, run, text};
+use super::look::{RESPONSE_TIMEOUT, WAIT_LIMIT, cluster, converged, leader, run, text};
 
 #[test]
 fn service_follows_its_metrics_across_leader_changes() -> Result<()> {
@@ -50,7 +50,7 @@ fn idle_service_scales_to_zero() -> Result<()> {
     converged(node, "web", 0)?;
     let output = run(node, "service explain web");
     ensure!(output.contains("1 to 0, no connections for 2s"), "{output}");
-    eventually("an event reports the scaling", SOON, || {
+    eventually("an event reports the scaling", WAIT_LIMIT, || {
         let events = run(node, "events --since 10m --until 1s --filter type=service");
         ensure!(events.contains("no connections for 2s"), "{events}");
         Ok(())
@@ -59,10 +59,10 @@ fn idle_service_scales_to_zero() -> Result<()> {
 
 /// Docker's client does not know about autoscaling, and sends back every field that it does know.
 #[test]
-fn clients_that_do_not_know_it_neither_end_it_nor_fight_with_it() -> Result<()> {
+fn unaware_clients_neither_disable_nor_override_autoscaling() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
-    let api = node.api().within(BOUNDED);
+    let api = node.api().within(RESPONSE_TIMEOUT);
     let labels = json!({"swarmr.autoscale": "min=2,max=6,requests=100/s"});
     let spec = json!({
         "Name": "web", "Labels": labels, "Mode": {"Replicated": {"Replicas": 1}},

@@ -9,16 +9,16 @@ use swarmr_net::quic::{ConnectionLost, RefusalCode};
 use testhosts::{Local, LocalNode, eventually};
 
 use super::look::{
-    SOON, cluster, converged, daemons, id, leader, node_seen, nodes, run, settled, text,
+    WAIT_LIMIT, cluster, converged, daemons, id, inspect_node, leader, nodes, run, settled, text,
 };
 use super::rights::protocols;
-use super::visitor::{Visitor, identity, is_turned_away};
+use super::visitor::{PeerClient, identity, is_connection_refused};
 
 /// A lifetime of a few seconds. A busy host may renew too late.
 const SHORT: [&str; 2] = ["--certificate-life", "6s"];
 
 fn wait_for_expiry(node: &LocalNode) {
-    eventually("its certificate expires", SOON, || {
+    eventually("its certificate expires", WAIT_LIMIT, || {
         let end = identity(node)?.not_after();
         ensure!(end < SystemTime::now(), "valid until {end:?}");
         Ok(())
@@ -27,7 +27,7 @@ fn wait_for_expiry(node: &LocalNode) {
 }
 
 #[test]
-fn certificates_are_renewed_in_time_and_after_it() {
+fn certificates_are_renewed_before_and_after_expiry() {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 3).unwrap();
     let local = local.with_flags(&SHORT);
     local.form(2).unwrap();
@@ -35,14 +35,14 @@ fn certificates_are_renewed_in_time_and_after_it() {
     settled(&managers, 3).unwrap();
 
     // Connections outlive the certificates that they were opened with, on either side.
-    let visitor = Visitor::disguised_as(&local[2]).unwrap();
+    let visitor = PeerClient::with_identity_of(&local[2]).unwrap();
     let connections: Vec<_> = local
         .iter()
         .map(|to| visitor.connect(to).unwrap())
         .collect();
     let first = local.iter().map(|node| identity(node).unwrap().not_after());
     let first = first.max().unwrap();
-    eventually("all certificates are replaced", SOON, || {
+    eventually("all certificates are replaced", WAIT_LIMIT, || {
         for node in local.iter() {
             let identity = identity(node)?;
             ensure!(
@@ -57,7 +57,7 @@ fn certificates_are_renewed_in_time_and_after_it() {
     for connection in &connections {
         visitor.ask(connection).unwrap();
     }
-    let shown = node_seen(&local[0], &id(&local[2]).unwrap()).unwrap();
+    let shown = inspect_node(&local[0], &id(&local[2]).unwrap()).unwrap();
     assert_ne!(text(&shown, "/Swarmr/Certificate/ExpiresAt"), "", "{shown}");
 
     // One node is offline until its certificate expires.
@@ -89,12 +89,12 @@ fn removal_notices(node: &LocalNode) -> usize {
 #[test]
 fn a_removed_node_is_cut_off_everywhere() {
     let local = cluster(3, 5).unwrap();
-    let stays = Visitor::disguised_as(&local[3]).unwrap();
+    let stays = PeerClient::with_identity_of(&local[3]).unwrap();
     let kept = stays.connect(&local[0]).unwrap();
     // Remove a worker, then a manager, whose vote may be needed until it has left the Raft group.
     for removed in [4, 2] {
-        let visitor = Visitor::disguised_as(&local[removed]).unwrap();
-        let others: Vec<&LocalNode> = [0, 1, 3].map(|place| &local[place]).into();
+        let visitor = PeerClient::with_identity_of(&local[removed]).unwrap();
+        let others: Vec<&LocalNode> = [0, 1, 3].map(|index| &local[index]).into();
         let connections: Vec<_> = others
             .iter()
             .map(|to| visitor.connect(to).unwrap())
@@ -114,14 +114,14 @@ fn a_removed_node_is_cut_off_everywhere() {
             assert!(again.contains("was removed"), "{again}");
             for protocol in protocols() {
                 let again = visitor.open(to, protocol).unwrap_err();
-                assert!(is_turned_away(&again), "{protocol}: {again:#}");
+                assert!(is_connection_refused(&again), "{protocol}: {again:#}");
             }
         }
         // The removed node's own daemon is notified too, even after a restart.
         local[removed].kill().unwrap();
         let before_restart = removal_notices(&local[removed]);
         local[removed].start().unwrap();
-        eventually("the node learns that it was removed", SOON, || {
+        eventually("the node learns that it was removed", WAIT_LIMIT, || {
             let node = &local[removed];
             ensure!(removal_notices(node) > before_restart, "{}", node.log(50));
             Ok(())
@@ -165,7 +165,7 @@ fn root_rotates_without_interruption() {
         "service create --detach --name web --replicas 4 app:1",
     );
     let before = converged(node, "web", 4).unwrap();
-    let visitor = Visitor::disguised_as(&local[3]).unwrap();
+    let visitor = PeerClient::with_identity_of(&local[3]).unwrap();
     let connections: Vec<_> = local
         .iter()
         .map(|to| visitor.connect(to).unwrap())
@@ -206,22 +206,26 @@ fn going_back_and_on(local: &Local, root: &str) {
     let away = id(&local[3]).unwrap();
     local[3].kill().unwrap();
     let node = &local[0];
-    eventually("the node is down", SOON, || {
-        let seen = node_seen(node, &away)?;
+    eventually("the node is down", WAIT_LIMIT, || {
+        let seen = inspect_node(node, &away)?;
         ensure!(text(&seen, "/Status/State") == "down", "{seen}");
         Ok(())
     })
     .unwrap();
     run(node, "ca --rotate --detach");
-    eventually("the status names the node that blocks it", SOON, || {
-        let status = node.swarmr(&["status"])?.stdout;
-        ensure!(
-            status.contains("3 of 4 nodes have a new certificate"),
-            "{status}"
-        );
-        ensure!(status.contains("ca --abort"), "{status}");
-        Ok(())
-    })
+    eventually(
+        "the status names the node that blocks it",
+        WAIT_LIMIT,
+        || {
+            let status = node.swarmr(&["status"])?.stdout;
+            ensure!(
+                status.contains("3 of 4 nodes have a new certificate"),
+                "{status}"
+            );
+            ensure!(status.contains("ca --abort"), "{status}");
+            Ok(())
+        },
+    )
     .unwrap();
     run(node, "ca --abort");
     assert_eq!(run(node, "ca"), root);
@@ -232,7 +236,7 @@ fn going_back_and_on(local: &Local, root: &str) {
     local[leading].kill().unwrap();
     local[leading].start().unwrap();
     local[3].start().unwrap();
-    eventually("another leader ends it", SOON, || {
+    eventually("another leader ends it", WAIT_LIMIT, || {
         let shown: Value = node.api().get("/swarm")?;
         ensure!(shown["RootRotationInProgress"] == json!(false), "{shown}");
         ensure!(
@@ -254,8 +258,8 @@ fn a_token_for_one_node_lets_one_of_many_in() {
     let token = create(" --uses 1 --label rack-7").trim().to_owned();
     let joined: Vec<Result<String>> = std::thread::scope(|scope| {
         let joining: Vec<_> = (1..5)
-            .map(|place| {
-                let node = &local[place];
+            .map(|index| {
+                let node = &local[index];
                 let token = &token;
                 scope.spawn(move || node.join(manager, token))
             })
@@ -277,7 +281,7 @@ fn a_token_for_one_node_lets_one_of_many_in() {
         "{listed}"
     );
 
-    let out = (1..5).find(|place| id(&local[*place]).is_err()).unwrap();
+    let out = (1..5).find(|index| id(&local[*index]).is_err()).unwrap();
     let says = |token: &str, word: &str| {
         let refused = local[out].join(manager, token.trim()).unwrap_err();
         assert!(format!("{refused:#}").contains(word), "{refused:#}");

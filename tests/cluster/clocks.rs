@@ -7,7 +7,7 @@ use swarmr::daemon::saved_identity;
 use swarmr::spec::{Nanos, Timestamp};
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{SOON, converged, create_config, id, leader, run, settled, tasks, text};
+use super::look::{WAIT_LIMIT, converged, create_config, id, leader, run, settled, tasks, text};
 use crate::api::receiver::Receiver;
 
 const HOUR: i64 = 3_600;
@@ -18,8 +18,8 @@ fn real_time() -> Timestamp {
 }
 
 /// Waits until new objects are dated `error` seconds from the real time.
-fn dates_objects(node: &LocalNode, error: i64) {
-    eventually("new objects have the leader's time", SOON, || {
+fn wait_for_timestamp_offset(node: &LocalNode, error: i64) {
+    eventually("new objects have the leader's time", WAIT_LIMIT, || {
         let api = node.api();
         let id = create_config(&api, &format!("c{}", real_time().0), "x")?;
         let at: Timestamp = text(&api.get(&format!("/configs/{id}"))?, "/CreatedAt").parse()?;
@@ -31,8 +31,8 @@ fn dates_objects(node: &LocalNode, error: i64) {
 }
 
 /// Waits until the node's certificate was, or was not, signed in the future.
-fn is_certified(node: &LocalNode, in_future: bool) {
-    eventually("the certificate is renewed", SOON, || {
+fn wait_for_certificate(node: &LocalNode, in_future: bool) {
+    eventually("the certificate is renewed", WAIT_LIMIT, || {
         let identity = saved_identity(&node.state_dir())?.context("no certificate")?;
         ensure!((identity.signed_at() > SystemTime::now()) == in_future);
         Ok(())
@@ -46,7 +46,7 @@ fn create_waiting(node: &LocalNode) {
         node,
         "service create -d --name waits --restart-delay 30m broken:1",
     );
-    eventually("the restart is delayed", SOON, || {
+    eventually("the restart is delayed", WAIT_LIMIT, || {
         ensure!(tasks(&node.api(), "waits")?.len() == 2);
         Ok(())
     })
@@ -54,7 +54,7 @@ fn create_waiting(node: &LocalNode) {
 }
 
 /// Checks that a short delay ends, and that the long one of `create_waiting` has not.
-fn delays_hold(node: &LocalNode, name: &str) {
+fn assert_delays_respected(node: &LocalNode, name: &str) {
     let create = format!("service create -q --name {name} --update-monitor 1s web:1");
     run(node, &create);
     run(node, &format!("service update -q --image web:2 {name}"));
@@ -73,25 +73,25 @@ fn delays_survive_jumps_of_the_only_manager_and_its_restart() {
     create_waiting(node);
 
     node.set_clock_error(HOUR).unwrap();
-    dates_objects(node, HOUR);
+    wait_for_timestamp_offset(node, HOUR);
     node.set_clock_error(0).unwrap();
-    dates_objects(node, 0);
-    delays_hold(node, "corrected");
+    wait_for_timestamp_offset(node, 0);
+    assert_delays_respected(node, "corrected");
     assert!(node.log(1_000).contains("the clock jumped"));
 
     // The certificate seems to have expired, so the manager issues one that starts in a year.
     node.kill().unwrap();
     node.set_clock_error(365 * 24 * HOUR).unwrap();
     node.start().unwrap();
-    dates_objects(node, 365 * 24 * HOUR);
-    delays_hold(node, "ahead");
-    is_certified(node, true);
+    wait_for_timestamp_offset(node, 365 * 24 * HOUR);
+    assert_delays_respected(node, "ahead");
+    wait_for_certificate(node, true);
     node.kill().unwrap();
     node.set_clock_error(0).unwrap();
     node.start().unwrap();
-    dates_objects(node, 0);
-    delays_hold(node, "back");
-    is_certified(node, false);
+    wait_for_timestamp_offset(node, 0);
+    assert_delays_respected(node, "back");
+    wait_for_certificate(node, false);
 }
 
 #[test]
@@ -104,12 +104,15 @@ fn events_are_delivered_after_the_clock_was_set_back() {
     let url = receiver.url();
     run(node, &format!("webhook create ops {url} --events service"));
     node.set_clock_error(-HOUR / 2).unwrap();
-    dates_objects(node, -HOUR / 2);
+    wait_for_timestamp_offset(node, -HOUR / 2);
     run(node, "service create -d --name web web:1");
-    let taken = eventually("the event is delivered", SOON, || {
-        receiver.taken("service").context("nothing was taken")
+    let accepted = eventually("the event is delivered", WAIT_LIMIT, || {
+        receiver.accepted("service").context("nothing was taken")
     });
-    assert_eq!(taken.unwrap().event()["Actor"]["Attributes"]["name"], "web");
+    assert_eq!(
+        accepted.unwrap().event()["Actor"]["Attributes"]["name"],
+        "web"
+    );
 }
 
 #[test]
@@ -130,10 +133,10 @@ fn delays_survive_a_change_to_a_leader_whose_clock_is_ahead() {
     for node in &others {
         node.set_clock_error(HOUR).unwrap();
     }
-    delays_hold(first, "before");
+    assert_delays_respected(first, "before");
     first.kill().unwrap();
-    dates_objects(others[0], HOUR);
-    delays_hold(others[0], "after");
+    wait_for_timestamp_offset(others[0], HOUR);
+    assert_delays_respected(others[0], "after");
 }
 
 #[test]
@@ -154,7 +157,7 @@ fn tasks_stay_and_updates_proceed_when_only_the_clock_of_a_worker_jumps() {
     let before = staying();
     for (error, image) in [(HOUR, "web:2"), (-HOUR / 2, "web:3")] {
         worker.set_clock_error(error).unwrap();
-        eventually("the worker's clock has jumped", SOON, || {
+        eventually("the worker's clock has jumped", WAIT_LIMIT, || {
             let status = worker.api().get("/swarmr/v1/status")?;
             let at: Timestamp = serde_json::from_value(status["at"].clone())?;
             let off = at - (real_time() + Nanos::from_secs(error));
@@ -166,6 +169,6 @@ fn tasks_stay_and_updates_proceed_when_only_the_clock_of_a_worker_jumps() {
         let task = &converged(manager, "web", 1).unwrap()[0];
         assert_eq!(super::look::image(task), image);
         assert_eq!(staying(), before);
-        dates_objects(manager, 0);
+        wait_for_timestamp_offset(manager, 0);
     }
 }

@@ -6,7 +6,9 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{SOON, cluster, converged, id, node_seen, run, running, spread, tasks, text};
+use super::look::{
+    WAIT_LIMIT, cluster, converged, id, inspect_node, run, running, spread, tasks, text,
+};
 
 /// Creates the files that make the fake engine fail.
 fn fail_engine(node: &LocalNode, markers: &[&str]) -> Result<()> {
@@ -23,8 +25,8 @@ fn repair_engine(node: &LocalNode, marker: &str) -> Result<()> {
 }
 
 fn wait_for_conditions(manager: &LocalNode, node: &str, expected: &Value) -> Result<Value> {
-    eventually("the node reports its conditions", SOON, || {
-        let node = node_seen(manager, node)?;
+    eventually("the node reports its conditions", WAIT_LIMIT, || {
+        let node = inspect_node(manager, node)?;
         ensure!(node["Swarmr"]["Conditions"] == *expected, "{node}");
         Ok(node)
     })
@@ -53,13 +55,13 @@ fn the_tasks_of_a_crashed_engine_stop_counting_and_are_replaced() -> Result<()> 
         "{report}"
     );
     assert!(!report.contains("healthy"), "{report}");
-    eventually("the alert fires", SOON, || {
+    eventually("the alert fires", WAIT_LIMIT, || {
         let metrics = manager.api().send("GET", "/metrics", "", b"")?.text();
         ensure!(metrics.contains("condition=\"engine-down\"} 1"));
         ensure!(metrics.contains("swarmr_alert{id=\"engine-down\""));
         Ok(())
     })?;
-    eventually("both tasks run on the manager", SOON, || {
+    eventually("both tasks run on the manager", WAIT_LIMIT, || {
         let nodes = spread(&running(&manager.api(), "web")?);
         ensure!(nodes.get(&id(manager)?) == Some(&2), "{nodes:?}");
         Ok(())
@@ -97,8 +99,8 @@ fn a_rejected_task_is_tried_on_another_node() -> Result<()> {
     let manager = &local[0];
     let worker = &local[1];
     worker.restart_with_own_hostname()?;
-    let hostname = eventually("the worker is back under its own name", SOON, || {
-        let node = node_seen(manager, &id(worker)?)?;
+    let hostname = eventually("the worker is back under its own name", WAIT_LIMIT, || {
+        let node = inspect_node(manager, &id(worker)?)?;
         ensure!(node["Status"]["State"] == "ready");
         let hostname = text(&node, "/Description/Hostname");
         ensure!(hostname == worker.name(), "{hostname}");

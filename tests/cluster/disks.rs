@@ -9,10 +9,12 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, Output, eventually};
 
-use super::look::{SOON, config_names, converged, ever_created, image, run, settled};
+use super::look::{
+    WAIT_LIMIT, config_names, containers_created_total, converged, image, run, settled,
+};
 
 /// The services on the disk, with their numbers of tasks.
-const RAN: [(&str, usize); 2] = [("web", 4), ("every", 1)];
+const STORED_SERVICES: [(&str, usize); 2] = [("web", 4), ("every", 1)];
 
 pub(super) fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
@@ -27,13 +29,13 @@ pub(super) fn copy(from: &Path, to: &Path) {
 }
 
 /// Copies a state directory to a node and rewrites its addresses.
-fn give(node: &LocalNode, disk: &Path) {
+fn install_disk(node: &LocalNode, disk: &Path) {
     let state = node.state_dir();
     copy(disk, &state);
     let path = state.join("node/settings.json");
     let mut settings: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-    for place in ["/listen", "/advertise", "/managers/0/addr"] {
-        *settings.pointer_mut(place).unwrap() = json!(node.address());
+    for index in ["/listen", "/advertise", "/managers/0/addr"] {
+        *settings.pointer_mut(index).unwrap() = json!(node.address());
     }
     fs::write(&path, settings.to_string()).unwrap();
 }
@@ -55,22 +57,26 @@ fn disks_of_previous_releases_are_loaded() {
     for disk in disks {
         let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap();
         let node = &local[0];
-        give(node, &disk);
+        install_disk(node, &disk);
         node.set_clock_error(seconds_until_noon()).unwrap();
-        let made = ever_created(node).unwrap();
+        let created = containers_created_total(node).unwrap();
         node.start().unwrap();
         settled(&[node], 1).unwrap();
-        for (service, count) in RAN {
+        for (service, count) in STORED_SERVICES {
             let tasks = converged(node, service, count).unwrap();
             assert!(service != "web" || image(&tasks[0]).starts_with("web:2"));
         }
-        assert_eq!(ever_created(node).unwrap(), made, "no task ran again");
+        assert_eq!(
+            containers_created_total(node).unwrap(),
+            created,
+            "no task ran again"
+        );
         assert!(config_names(node).unwrap().contains("settings"));
         assert!(run(node, "secret ls").contains("password"));
         assert!(run(node, "node inspect self").contains("\"zone\": \"a\""));
 
         // A single manager raises the level without waiting for others.
-        eventually("it behaves like a normal cluster", SOON, || {
+        eventually("it behaves like a normal cluster", WAIT_LIMIT, || {
             let key = ["update", "--autolock"];
             node.swarmr(&key).and_then(Output::ok)?;
             let version = fs::read_to_string(node.state_dir().join("VERSION"))?;

@@ -8,12 +8,14 @@ use swarmr_net::quic::DialError;
 use testhosts::eventually;
 
 use super::leaving::is_down;
-use super::look::{SOON, cluster, converged, engines_hold, id, run, settled, text};
+use super::look::{
+    WAIT_LIMIT, cluster, converged, id, run, settled, text, wait_for_engine_containers,
+};
 use super::refusal::command;
-use super::visitor::Visitor;
+use super::visitor::PeerClient;
 
 #[test]
-fn a_stolen_root_goes_at_once_and_who_was_off_comes_back_by_one_command() {
+fn emergency_rotation_drops_the_old_root_and_offline_nodes_rejoin() {
     let local = cluster(3, 5).unwrap();
     let node = &local[0];
     // A manager and a worker.
@@ -26,13 +28,13 @@ fn a_stolen_root_goes_at_once_and_who_was_off_comes_back_by_one_command() {
     }
     run(node, "service create -d --name web --replicas 6 web:1");
     let tasks = converged(node, "web", 6).unwrap();
-    let stolen = Visitor::disguised_as(&local[3]).unwrap();
+    let stolen = PeerClient::with_identity_of(&local[3]).unwrap();
     let connection = stolen.connect(node).unwrap();
     let root = run(node, "ca");
     let token = run(node, "join-token -q worker");
 
-    let says = ["must rejoin manually", "join tokens", "unlock key", "--yes"];
-    let unconfirmed = command("ca --rotate --emergency", 4, &says);
+    let phrases = ["must rejoin manually", "join tokens", "unlock key", "--yes"];
+    let unconfirmed = command("ca --rotate --emergency", 4, &phrases);
     unconfirmed.verify(node).unwrap();
     assert_eq!(run(node, "ca"), root);
 
@@ -66,7 +68,7 @@ fn a_stolen_root_goes_at_once_and_who_was_off_comes_back_by_one_command() {
         assert_eq!(id(node).unwrap(), *was);
     }
     settled(&[&local[0], &local[1], &local[2]], 5).unwrap();
-    eventually("no node is locked out", SOON, || {
+    eventually("no node is locked out", WAIT_LIMIT, || {
         let status = node.swarmr(&["status"])?.stdout;
         ensure!(!status.contains("trusts no manager"), "{status}");
         Ok(())
@@ -78,5 +80,5 @@ fn a_stolen_root_goes_at_once_and_who_was_off_comes_back_by_one_command() {
     };
     let after = converged(node, "web", 6).unwrap();
     assert_eq!(ids(&after), ids(&tasks));
-    engines_hold(&local, &tasks).unwrap();
+    wait_for_engine_containers(&local, &tasks).unwrap();
 }

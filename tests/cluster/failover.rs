@@ -9,8 +9,8 @@ use serde_json::Value;
 use testhosts::{LocalNode, eventually};
 
 use super::look::{
-    BOUNDED, SOON, brief, cluster, config, config_names, converged, create_config,
-    create_config_soon, id, image, leader, others, run, running, settled, text,
+    RESPONSE_TIMEOUT, WAIT_LIMIT, brief, cluster, config, config_names, converged, create_config,
+    create_config_with_retry, id, image, leader, others, run, running, settled, text,
 };
 
 pub(crate) fn signal(node: &LocalNode, signal: Signal) -> Result<()> {
@@ -21,7 +21,7 @@ pub(crate) fn signal(node: &LocalNode, signal: Signal) -> Result<()> {
         return Ok(());
     }
     // The other threads keep responding until the one that receives the signal is scheduled.
-    eventually("the daemon is suspended", SOON, || {
+    eventually("the daemon is suspended", WAIT_LIMIT, || {
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
         ensure!(status.contains("(stopped)"), "it is still running");
         Ok(())
@@ -33,12 +33,12 @@ fn the_next_leader_accepts_the_next_write() {
     let local = cluster(3, 3).unwrap();
     create_config(&local[0].api(), "first", "x").unwrap();
     for round in 0..3 {
-        let led = leader(&local).unwrap();
-        local[led].kill().unwrap();
-        let rest = others(&local, led);
+        let leader_index = leader(&local).unwrap();
+        local[leader_index].kill().unwrap();
+        let rest = others(&local, leader_index);
         let name = format!("after-{round}");
         // A single request must succeed, so that clients do not notice the failover.
-        let api = rest[round % 2].api().within(BOUNDED);
+        let api = rest[round % 2].api().within(RESPONSE_TIMEOUT);
         let reply = api.send(
             "POST",
             "/configs/create",
@@ -53,8 +53,8 @@ fn the_next_leader_accepts_the_next_write() {
             "{names:?}"
         );
         let now = leader(&local).unwrap();
-        assert_ne!(now, led);
-        local[led].start().unwrap();
+        assert_ne!(now, leader_index);
+        local[leader_index].start().unwrap();
         settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     }
 }
@@ -73,11 +73,11 @@ fn update_continues_under_the_next_leader() {
     assert_eq!(old.len(), 6);
     run(first, "service update -d --image web:2 web");
     let new_ones = |node: &LocalNode| -> Result<Vec<Value>> {
-        let mut tasks = running(&node.api().within(BOUNDED), "web")?;
+        let mut tasks = running(&node.api().within(RESPONSE_TIMEOUT), "web")?;
         tasks.retain(|task| image(task) == "web:2");
         Ok(tasks)
     };
-    let begun = eventually("the update has begun", SOON, || {
+    let begun = eventually("the update has begun", WAIT_LIMIT, || {
         let new = new_ones(first)?;
         ensure!(!new.is_empty(), "none yet");
         Ok(new)
@@ -87,11 +87,14 @@ fn update_continues_under_the_next_leader() {
         begun.len() < 6,
         "finished before the leader could be killed"
     );
-    let led = leader(&local).unwrap();
-    local[led].kill().unwrap();
-    let rest = others(&local, led);
-    eventually("the update completes", SOON, || {
-        let service = rest[0].api().within(BOUNDED).get("/services/web")?;
+    let leader_index = leader(&local).unwrap();
+    local[leader_index].kill().unwrap();
+    let rest = others(&local, leader_index);
+    eventually("the update completes", WAIT_LIMIT, || {
+        let service = rest[0]
+            .api()
+            .within(RESPONSE_TIMEOUT)
+            .get("/services/web")?;
         let state = text(&service, "/UpdateStatus/State");
         ensure!(state == "completed", "{state}");
         Ok(())
@@ -114,10 +117,10 @@ fn update_continues_under_the_next_leader() {
 }
 
 #[test]
-fn a_command_that_waits_for_an_update_sees_it_through_the_leaders_death() {
+fn waiting_update_command_survives_leader_failure() {
     let local = cluster(3, 4).unwrap();
-    let led = leader(&local).unwrap();
-    let rest = others(&local, led);
+    let leader_index = leader(&local).unwrap();
+    let rest = others(&local, leader_index);
     run(
         rest[0],
         "service create -d --name web --replicas 4 --constraint node.role==worker --update-monitor 300ms \
@@ -129,13 +132,13 @@ fn a_command_that_waits_for_an_update_sees_it_through_the_leaders_death() {
             let update = ["service", "update", "--image", "web:2", "web"];
             rest[0].swarmr(&update).unwrap()
         });
-        eventually("the update has begun", SOON, || {
-            let tasks = running(&rest[1].api().within(BOUNDED), "web")?;
+        eventually("the update has begun", WAIT_LIMIT, || {
+            let tasks = running(&rest[1].api().within(RESPONSE_TIMEOUT), "web")?;
             ensure!(tasks.iter().any(|task| image(task) == "web:2"), "none yet");
             Ok(())
         })
         .unwrap();
-        local[led].kill().unwrap();
+        local[leader_index].kill().unwrap();
         waiting.join().unwrap()
     });
     assert!(output.succeeded(), "{output}");
@@ -146,44 +149,48 @@ fn a_command_that_waits_for_an_update_sees_it_through_the_leaders_death() {
 #[test]
 fn stopping_leader_hands_over_and_exits() {
     let local = cluster(3, 3).unwrap();
-    let led = leader(&local).unwrap();
-    signal(&local[led], Signal::SIGTERM).unwrap();
-    create_config_soon(others(&local, led)[0], "after").unwrap();
-    eventually("the daemon exits", SOON, || {
-        ensure!(!local[led].is_running(), "it runs");
+    let leader_index = leader(&local).unwrap();
+    signal(&local[leader_index], Signal::SIGTERM).unwrap();
+    create_config_with_retry(others(&local, leader_index)[0], "after").unwrap();
+    eventually("the daemon exits", WAIT_LIMIT, || {
+        ensure!(!local[leader_index].is_running(), "it runs");
         Ok(())
     })
     .unwrap();
-    local[led].kill().unwrap();
-    let log = local[led].log(1_000);
+    local[leader_index].kill().unwrap();
+    let log = local[leader_index].log(1_000);
     assert!(!log.contains("panicked"), "{log}");
     // A leader that times out waiting for its successor is unresponsive for so long that a restart
     // loses its tasks.
     assert!(!log.contains("leadership transfer timed out"), "{log}");
-    local[led].start().unwrap();
+    local[leader_index].start().unwrap();
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
-    assert!(config_names(&local[led]).unwrap().contains("after"));
+    assert!(
+        config_names(&local[leader_index])
+            .unwrap()
+            .contains("after")
+    );
 }
 
 #[test]
-fn a_leader_that_was_stopped_for_a_while_never_shows_an_old_state() {
+fn suspended_leader_never_serves_stale_reads() {
     let local = cluster(3, 3).unwrap();
     for round in 0..3 {
-        let led = leader(&local).unwrap();
-        signal(&local[led], Signal::SIGSTOP).unwrap();
-        let rest = others(&local, led);
+        let leader_index = leader(&local).unwrap();
+        signal(&local[leader_index], Signal::SIGSTOP).unwrap();
+        let rest = others(&local, leader_index);
         let name = format!("while-stopped-{round}");
-        create_config_soon(rest[0], &name).unwrap();
+        create_config_with_retry(rest[0], &name).unwrap();
         // The read is sent after the write was acknowledged, and is handled when the old leader
         // resumes and still believes that it leads.
         thread::scope(|scope| {
-            let asking = scope.spawn(|| config_names(&local[led]));
-            eventually("the request is sent", SOON, || {
-                ensure!(asks(&local[led])?, "not yet");
+            let asking = scope.spawn(|| config_names(&local[leader_index]));
+            eventually("the request is sent", WAIT_LIMIT, || {
+                ensure!(has_pending_client(&local[leader_index])?, "not yet");
                 Ok(())
             })
             .unwrap();
-            signal(&local[led], Signal::SIGCONT).unwrap();
+            signal(&local[leader_index], Signal::SIGCONT).unwrap();
             // An error is acceptable, but a stale state is not.
             if let Ok(names) = asking.join().unwrap() {
                 assert!(names.contains(&name), "an old state: {names:?}");
@@ -194,7 +201,7 @@ fn a_leader_that_was_stopped_for_a_while_never_shows_an_old_state() {
 }
 
 /// Returns whether a client is waiting on the daemon's socket.
-fn asks(node: &LocalNode) -> Result<bool> {
+fn has_pending_client(node: &LocalNode) -> Result<bool> {
     let sockets = std::fs::read_to_string("/proc/net/unix")?;
     let path = node.socket().display().to_string();
     // State 02 is a connection that has not been accepted yet.
@@ -205,16 +212,16 @@ fn asks(node: &LocalNode) -> Result<bool> {
 }
 
 #[test]
-fn a_killed_leader_that_ran_tasks_loses_them_to_the_others_and_comes_back() {
+fn killed_leaders_tasks_are_rescheduled_and_it_rejoins() {
     let local = cluster(3, 3).unwrap();
-    let led = leader(&local).unwrap();
-    let node_id = id(&local[led]).unwrap();
+    let leader_index = leader(&local).unwrap();
+    let node_id = id(&local[leader_index]).unwrap();
     run(&local[0], "service create -d --name web --replicas 6 web:1");
     converged(&local[0], "web", 6).unwrap();
-    local[led].kill().unwrap();
-    let rest = others(&local, led);
-    eventually("the tasks run on other nodes", SOON, || {
-        let tasks = running(&rest[0].api().within(BOUNDED), "web")?;
+    local[leader_index].kill().unwrap();
+    let rest = others(&local, leader_index);
+    eventually("the tasks run on other nodes", WAIT_LIMIT, || {
+        let tasks = running(&rest[0].api().within(RESPONSE_TIMEOUT), "web")?;
         let elsewhere = tasks
             .iter()
             .filter(|task| text(task, "/NodeID") != node_id)
@@ -223,24 +230,28 @@ fn a_killed_leader_that_ran_tasks_loses_them_to_the_others_and_comes_back() {
         Ok(())
     })
     .unwrap();
-    local[led].start().unwrap();
+    local[leader_index].start().unwrap();
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
-    converged(&local[led], "web", 6).unwrap();
-    eventually("its containers are removed from the node", SOON, || {
-        let left = super::look::containers(&local[led])?;
-        let tasks = running(&rest[0].api().within(BOUNDED), "web")?;
-        let own = |task: &Value| text(task, "/NodeID") == node_id;
-        let own: Vec<String> = tasks
-            .iter()
-            .filter(|task| own(task))
-            .map(|task| text(task, "/ID"))
-            .collect();
-        let stray = left
-            .values()
-            .filter(|container| container.runs && !own.contains(&container.task))
-            .count();
-        ensure!(stray == 0, "{stray} strays");
-        Ok(())
-    })
+    converged(&local[leader_index], "web", 6).unwrap();
+    eventually(
+        "its containers are removed from the node",
+        WAIT_LIMIT,
+        || {
+            let left = super::look::containers(&local[leader_index])?;
+            let tasks = running(&rest[0].api().within(RESPONSE_TIMEOUT), "web")?;
+            let own = |task: &Value| text(task, "/NodeID") == node_id;
+            let own: Vec<String> = tasks
+                .iter()
+                .filter(|task| own(task))
+                .map(|task| text(task, "/ID"))
+                .collect();
+            let stray = left
+                .values()
+                .filter(|container| container.runs && !own.contains(&container.task))
+                .count();
+            ensure!(stray == 0, "{stray} strays");
+            Ok(())
+        },
+    )
     .unwrap();
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::look::{cluster, id, leader, node_seen, nodes, standing, text};
+use super::look::{cluster, id, inspect_node, leader, nodes, swarm_info, text};
 use super::refusal::{BadRequest, command, request};
 
 #[test]
@@ -13,11 +13,11 @@ fn every_manager_sees_the_same_nodes_over_api_and_command_line() {
     let ids: BTreeSet<String> = local.iter().map(|node| id(node).unwrap()).collect();
     assert_eq!(ids.len(), 4);
     let clusters: BTreeSet<String> = (0..3)
-        .map(|place| text(&standing(&local[place]).unwrap(), "/Cluster/ID"))
+        .map(|index| text(&swarm_info(&local[index]).unwrap(), "/Cluster/ID"))
         .collect();
     assert_eq!(clusters.len(), 1);
-    for place in 0..3 {
-        let manager = &local[place];
+    for index in 0..3 {
+        let manager = &local[index];
         let seen = nodes(manager).unwrap();
         let seen_ids: BTreeSet<String> = seen.iter().map(|node| text(node, "/ID")).collect();
         assert_eq!(seen_ids, ids);
@@ -50,7 +50,7 @@ fn every_manager_sees_the_same_nodes_over_api_and_command_line() {
             .find(|line| line.contains(&id(manager).unwrap()))
             .unwrap();
         assert!(own.contains(" *"), "{table}");
-        let swarm = standing(manager).unwrap();
+        let swarm = swarm_info(manager).unwrap();
         assert_eq!(swarm.get("ControlAvailable"), Some(&json!(true)));
         assert_eq!(swarm.get("Nodes"), Some(&json!(4)));
         assert_eq!(swarm.get("Managers"), Some(&json!(3)));
@@ -58,15 +58,15 @@ fn every_manager_sees_the_same_nodes_over_api_and_command_line() {
 }
 
 #[test]
-fn the_screen_of_status_names_the_leader_and_every_node() {
+fn status_lists_the_leader_and_every_node() {
     let local = cluster(3, 4).unwrap();
     let leader = id(&local[leader(&local).unwrap()]).unwrap();
     let name = text(
-        &node_seen(&local[0], &leader).unwrap(),
+        &inspect_node(&local[0], &leader).unwrap(),
         "/Description/Hostname",
     );
-    for place in 0..3 {
-        let report = local[place].api().get("/swarmr/v1/status").unwrap();
+    for index in 0..3 {
+        let report = local[index].api().get("/swarmr/v1/status").unwrap();
         assert_eq!(report.get("has_quorum"), Some(&json!(true)), "{report}");
         assert_eq!(text(&report, "/leader"), name, "{report}");
         assert_eq!(
@@ -87,15 +87,15 @@ fn the_screen_of_status_names_the_leader_and_every_node() {
                 .len(),
             1
         );
-        local[place].swarmr(&["status"]).unwrap().ok().unwrap();
+        local[index].swarmr(&["status"]).unwrap().ok().unwrap();
     }
 }
 
 #[test]
-fn a_worker_answers_for_itself_and_sends_everything_else_to_the_managers() {
+fn worker_serves_local_requests_and_refers_the_rest_to_managers() {
     let local = cluster(1, 2).unwrap();
     let worker = &local[1];
-    let swarm = standing(worker).unwrap();
+    let swarm = swarm_info(worker).unwrap();
     assert_eq!(text(&swarm, "/LocalNodeState"), "active");
     assert_eq!(swarm.get("ControlAvailable"), Some(&json!(false)));
     let managers: Vec<String> = swarm
@@ -107,37 +107,37 @@ fn a_worker_answers_for_itself_and_sends_everything_else_to_the_managers() {
         .collect();
     assert_eq!(managers, [id(&local[0]).unwrap()]);
 
-    let says = ["not a swarm manager", "on a manager node"];
+    let phrases = ["not a swarm manager", "on a manager node"];
     let of_the_cluster: [BadRequest; 4] = [
-        request("GET", "/nodes", json!(null), 503, &says),
-        request("GET", "/services", json!(null), 503, &says),
-        request("GET", "/swarm", json!(null), 503, &says),
+        request("GET", "/nodes", json!(null), 503, &phrases),
+        request("GET", "/services", json!(null), 503, &phrases),
+        request("GET", "/swarm", json!(null), 503, &phrases),
         request(
             "POST",
             "/configs/create",
             json!({"Name": "c", "Data": "YQ=="}),
             503,
-            &says,
+            &phrases,
         ),
     ];
     for request in of_the_cluster {
         request.verify(worker).unwrap();
     }
     for words in ["node ls", "service ls", "config ls", "join-token worker"] {
-        command(words, 4, &says).verify(worker).unwrap();
+        command(words, 4, &phrases).verify(worker).unwrap();
     }
 }
 
 #[test]
 fn daemon_outside_a_cluster_explains_how_to_join() {
     let local = super::look::daemons(1).unwrap();
-    let says = ["not a swarm manager", "init", "join"];
+    let phrases = ["not a swarm manager", "init", "join"];
     for path in ["/nodes", "/services", "/swarm", "/tasks", "/configs"] {
-        request("GET", path, json!(null), 503, &says)
+        request("GET", path, json!(null), 503, &phrases)
             .verify(&local[0])
             .unwrap();
     }
     for words in ["node ls", "service ls", "join-token worker"] {
-        command(words, 4, &says).verify(&local[0]).unwrap();
+        command(words, 4, &phrases).verify(&local[0]).unwrap();
     }
 }

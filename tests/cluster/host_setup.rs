@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, Output, Setup, eventually};
 
-use super::look::SOON;
+use super::look::WAIT_LIMIT;
 
 const OPTIONS: &str = "/etc/systemd/system/swarmr.service.d/daemon-options.conf";
 /// Stands in for systemd: logs its calls, and runs the last `ExecStart=` of the unit and its drop-ins.
@@ -134,7 +134,7 @@ fn daemon_options_are_stored_and_the_unit_runs_with_them() {
     );
     // The daemon opens that port in the background, after its socket.
     let serves_metrics = |port: u16| {
-        eventually("the metrics", SOON, || {
+        eventually("the metrics", WAIT_LIMIT, || {
             let reply = host.get(([127, 0, 0, 1], port), "/metrics")?;
             ensure!(reply.status == 200, "status {}", reply.status);
             Ok(())
@@ -151,7 +151,7 @@ fn daemon_options_are_stored_and_the_unit_runs_with_them() {
         "{stored}"
     );
     sh(host, "systemctl restart swarmr.service");
-    host.daemon_answers().unwrap();
+    host.wait_for_daemon().unwrap();
     serves_metrics(9324);
     assert!(sh(host, "swarmr node ls").contains(host.name()));
 

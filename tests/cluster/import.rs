@@ -20,12 +20,12 @@ secrets: {key: {file: ./key}}
 configs: {site: {content: hello}}
 ";
 
-struct Stage<'a> {
+struct Fixture<'a> {
     old: &'a LocalNode,
     new: &'a LocalNode,
 }
 
-impl Stage<'_> {
+impl Fixture<'_> {
     fn import(&self, words: &str) -> Output {
         let from = format!("--from-docker-swarm=unix://{}", self.old.socket().display());
         let words = words.split(' ').filter(|word| !word.is_empty());
@@ -50,16 +50,16 @@ fn versions(node: &LocalNode) -> Vec<Value> {
 #[test]
 fn services_go_over_and_come_back() {
     let local = daemons(2).unwrap();
-    let stage = Stage {
+    let fixture = Fixture {
         old: &local[0],
         new: &local[1],
     };
-    stage.old.init().unwrap();
+    fixture.old.init().unwrap();
     // Two clusters with the same address pool cannot share an engine.
-    let address = stage.new.address();
+    let address = fixture.new.address();
     let init = format!("init --advertise-addr {address} --listen-addr {address}");
     run(
-        stage.new,
+        fixture.new,
         &format!("{init} --default-addr-pool 10.64.0.0/11"),
     );
     let folder = tempfile::tempdir().unwrap();
@@ -67,69 +67,72 @@ fn services_go_over_and_come_back() {
     fs::write(path("compose.yml"), SHOP).unwrap();
     fs::write(path("key"), "hunter2").unwrap();
     run(
-        stage.old,
+        fixture.old,
         &format!("stack deploy -c {} shop", path("compose.yml")),
     );
 
     // A plan can be made on another host, from a file that only its owner can read.
     let saved = path("swarm.json");
-    assert!(stage.import(&format!("--save {saved}")).succeeded());
+    assert!(fixture.import(&format!("--save {saved}")).succeeded());
     assert_eq!(
         fs::metadata(&saved).unwrap().permissions().mode() & 0o777,
         0o600
     );
-    let planned = run(stage.new, &format!("import --from-file {saved} --dry-run"));
+    let planned = run(
+        fixture.new,
+        &format!("import --from-file {saved} --dry-run"),
+    );
     assert!(
         planned.contains("= service shop_web: keeps running in Docker Swarm"),
         "{planned}"
     );
-    assert_eq!(services(stage.new), "");
+    assert_eq!(services(fixture.new), "");
 
     // A stack is not moved partially when a secret is missing.
-    let refused = stage.import("--move shop");
+    let refused = fixture.import("--move shop");
     assert_eq!(refused.code, Some(3), "{refused:?}");
     assert!(
         refused.stderr.contains("--secret shop_key=FILE"),
         "{refused:?}"
     );
-    assert_eq!(services(stage.new), "");
+    assert_eq!(services(fixture.new), "");
 
     let secret = format!("--secret shop_key={}", path("key"));
-    let moved = stage.import(&format!("{secret} --move shop"));
+    let moved = fixture.import(&format!("{secret} --move shop"));
     assert!(moved.succeeded(), "{moved:?}");
     assert_eq!(
-        services(stage.new),
+        services(fixture.new),
         "shop_agent|1/1\nshop_data|1/1\nshop_web|2/2"
     );
     assert_eq!(
-        services(stage.old),
+        services(fixture.old),
         "shop_agent|0/0\nshop_data|0/0\nshop_web|0/0"
     );
-    let configs = list(&stage.new.api(), "/configs").unwrap();
+    let configs = list(&fixture.new.api(), "/configs").unwrap();
     assert_eq!(text(&configs[0], "/Spec/Data"), "aGVsbG8=");
 
-    let before = (versions(stage.old), versions(stage.new));
-    let again = stage.import(&format!("{secret} --move shop"));
+    let before = (versions(fixture.old), versions(fixture.new));
+    let again = fixture.import(&format!("{secret} --move shop"));
     assert!(
         again.succeeded() && again.stderr.contains("nothing to change"),
         "{again:?}"
     );
-    assert_eq!((versions(stage.old), versions(stage.new)), before);
+    assert_eq!((versions(fixture.old), versions(fixture.new)), before);
 
-    let back = stage.import("--undo shop_web --undo shop_agent");
+    let back = fixture.import("--undo shop_web --undo shop_agent");
     assert!(back.succeeded(), "{back:?}");
-    assert_eq!(services(stage.new), "shop_data|1/1");
+    assert_eq!(services(fixture.new), "shop_data|1/1");
     assert_eq!(
-        services(stage.old),
+        services(fixture.old),
         "shop_agent|1/1\nshop_data|0/0\nshop_web|2/2"
     );
 
-    let finished = stage.import("--finish");
+    let finished = fixture.import("--finish");
     assert_eq!(
         finished.stdout, "- service shop_data in Docker Swarm\n",
         "{finished:?}"
     );
-    assert_eq!(services(stage.old), "shop_agent|1/1\nshop_web|2/2");
+    assert_eq!(services(fixture.old), "shop_agent|1/1\nshop_web|2/2");
 }
 
 #[test]

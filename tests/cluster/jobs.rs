@@ -6,11 +6,14 @@ use anyhow::ensure;
 use serde_json::Value;
 use testhosts::{Local, eventually};
 
-use super::look::{cluster, ended, ever_created, leader, run, tasks, text};
+use super::look::{cluster, containers_created_total, ended, leader, run, tasks, text};
 
 /// Returns how many containers all nodes' engines have ever created.
 fn created(local: &Local) -> u64 {
-    local.iter().map(|node| ever_created(node).unwrap()).sum()
+    local
+        .iter()
+        .map(|node| containers_created_total(node).unwrap())
+        .sum()
 }
 
 #[test]

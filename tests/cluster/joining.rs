@@ -10,7 +10,8 @@ use serde_json::json;
 use testhosts::{LocalNode, Output};
 
 use super::look::{
-    BOUNDED, agreed, create_config_soon, daemons, id, local_state, nodes, settled, text,
+    RESPONSE_TIMEOUT, create_config_with_retry, daemons, id, local_state, nodes, replicated_state,
+    settled, text,
 };
 use super::random::Random;
 use super::refusal::{refused, request, verify_all};
@@ -45,32 +46,32 @@ fn a_member_can_neither_join_nor_init_again() {
         .unwrap()
         .ok()
         .unwrap();
-    let before = agreed(manager).unwrap();
+    let before = replicated_state(manager).unwrap();
     let worker_id = id(worker).unwrap();
-    let says = ["already part of a swarm", "leave"];
+    let phrases = ["already part of a swarm", "leave"];
     for node in [manager, worker] {
         let own = node.address();
         refused(
             &join(node, &token, &own, &own, &manager.address()).unwrap(),
             4,
-            &says,
+            &phrases,
         )
         .unwrap();
         let init = node
             .swarmr(&["init", "--advertise-addr", &own, "--listen-addr", &own])
             .unwrap();
-        refused(&init, 4, &says).unwrap();
+        refused(&init, 4, &phrases).unwrap();
         let body = json!({"ListenAddr": own, "AdvertiseAddr": own, "RemoteAddrs": [manager.address()],
             "JoinToken": token});
-        request("POST", "/swarm/join", body, 503, &says)
+        request("POST", "/swarm/join", body, 503, &phrases)
             .verify(node)
             .unwrap();
         let body = json!({"ListenAddr": own, "AdvertiseAddr": own, "Spec": {}});
-        request("POST", "/swarm/init", body, 503, &says)
+        request("POST", "/swarm/init", body, 503, &phrases)
             .verify(node)
             .unwrap();
     }
-    assert_eq!(agreed(manager).unwrap(), before);
+    assert_eq!(replicated_state(manager).unwrap(), before);
     assert_eq!(id(worker).unwrap(), worker_id);
 }
 
@@ -87,8 +88,13 @@ fn an_address_that_leads_to_no_manager_is_named() {
         .ok()
         .unwrap();
     let own = free.address();
-    let try_remote = |remote: &str, code, says: &[&str]| {
-        refused(&join(free, &token, &own, &own, remote).unwrap(), code, says).unwrap();
+    let try_remote = |remote: &str, code, phrases: &[&str]| {
+        refused(
+            &join(free, &token, &own, &own, remote).unwrap(),
+            code,
+            phrases,
+        )
+        .unwrap();
         assert_eq!(local_state(free).unwrap(), "inactive");
     };
     // Nothing listens on the address of a daemon that is not in a cluster.
@@ -105,9 +111,9 @@ fn an_address_that_leads_to_no_manager_is_named() {
     // Parsed as an IPv6 address without a port.
     try_remote("::1:2400", 6, &["[::1:2400]:2377", "brackets"]);
 
-    let request_to = |remote: &str, status, says: &[&str]| {
+    let request_to = |remote: &str, status, phrases: &[&str]| {
         let body = json!({"ListenAddr": own, "AdvertiseAddr": own, "RemoteAddrs": [remote], "JoinToken": token});
-        request("POST", "/swarm/join", body, status, says)
+        request("POST", "/swarm/join", body, status, phrases)
             .verify(free)
             .unwrap();
         assert_eq!(local_state(free).unwrap(), "inactive");
@@ -120,7 +126,7 @@ fn an_address_that_leads_to_no_manager_is_named() {
 }
 
 #[test]
-fn a_worker_is_no_manager_to_join_through() {
+fn join_through_a_worker_is_rejected() {
     let local = daemons(3).unwrap();
     let manager = &local[0];
     manager.init().unwrap();
@@ -149,24 +155,24 @@ fn port_in_use_is_named() {
         .unwrap();
     let own = free.address();
     let holder = UdpSocket::bind(&own).unwrap();
-    let says: [&str; 4] = [&own, "UDP", "in use", "--listen-addr"];
+    let phrases: [&str; 4] = [&own, "UDP", "in use", "--listen-addr"];
     refused(
         &join(free, &token, &own, &own, &manager.address()).unwrap(),
         1,
-        &says,
+        &phrases,
     )
     .unwrap();
     let init = free
         .swarmr(&["init", "--advertise-addr", &own, "--listen-addr", &own])
         .unwrap();
-    refused(&init, 1, &says).unwrap();
+    refused(&init, 1, &phrases).unwrap();
     assert_eq!(local_state(free).unwrap(), "inactive");
     drop(holder);
     free.join(manager, &token).unwrap();
 }
 
 #[test]
-fn an_advertised_address_that_the_manager_cannot_reach_is_not_let_in() {
+fn unreachable_advertise_address_is_rejected() {
     let local = daemons(2).unwrap();
     let manager = &local[0];
     let free = &local[1];
@@ -188,7 +194,7 @@ fn an_advertised_address_that_the_manager_cannot_reach_is_not_let_in() {
 }
 
 #[test]
-fn addresses_that_are_none_are_refused_with_what_this_machine_has() {
+fn invalid_addresses_are_rejected_with_the_local_alternatives() {
     let local = daemons(1).unwrap();
     let free = &local[0];
     let own = free.address();
@@ -246,14 +252,14 @@ fn addresses_that_are_none_are_refused_with_what_this_machine_has() {
             &["sleepy", "active", "pause", "drain"],
         ),
     ];
-    verify_all(table.iter().map(|(flag, value, code, says)| {
+    verify_all(table.iter().map(|(flag, value, code, phrases)| {
         let mut words = vec!["init", flag, value];
         for other in ["--advertise-addr", "--listen-addr"] {
             if other != *flag {
                 words.extend([other, &own]);
             }
         }
-        refused(&free.swarmr(&words)?, *code, says)?;
+        refused(&free.swarmr(&words)?, *code, phrases)?;
         anyhow::ensure!(
             local_state(free)? == "inactive",
             "a cluster was created with {flag} {value}"
@@ -265,7 +271,7 @@ fn addresses_that_are_none_are_refused_with_what_this_machine_has() {
 }
 
 #[test]
-fn a_daemon_killed_while_it_makes_or_joins_a_cluster_is_in_it_or_not() {
+fn init_and_join_are_atomic_when_the_daemon_is_killed() {
     let (mut random, seed) = Random::seeded().unwrap();
     println!("SWARMR_TEST_SEED={seed}");
     let local = daemons(4).unwrap();
@@ -284,8 +290,11 @@ fn a_daemon_killed_while_it_makes_or_joins_a_cluster_is_in_it_or_not() {
     };
     // Use the API, because the commands start their own daemon if they find none.
     let ask = |node: &LocalNode, path: &str| {
-        let answer = node.api().within(BOUNDED).post(path, &addresses(node));
-        answer.is_ok()
+        let response = node
+            .api()
+            .within(RESPONSE_TIMEOUT)
+            .post(path, &addresses(node));
+        response.is_ok()
     };
     let mut inside = 0;
     let mut outside = 0;
@@ -307,7 +316,7 @@ fn a_daemon_killed_while_it_makes_or_joins_a_cluster_is_in_it_or_not() {
             }
         }
         // The managers keep working, whatever the outcome.
-        create_config_soon(manager, &format!("after-{inside}-{outside}")).unwrap();
+        create_config_with_retry(manager, &format!("after-{inside}-{outside}")).unwrap();
         for node in [&local[1], founder] {
             if local_state(node).unwrap() == "active" {
                 node.swarmr(&["leave", "--force"]).unwrap().ok().unwrap();
@@ -337,7 +346,7 @@ fn token_of(node: &LocalNode, role: &str) -> String {
 }
 
 #[test]
-fn two_joins_at_once_make_one_member() {
+fn concurrent_joins_create_one_member() {
     let local = daemons(2).unwrap();
     let manager = &local[0];
     let free = &local[1];

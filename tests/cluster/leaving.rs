@@ -7,14 +7,14 @@ use serde_json::json;
 use testhosts::{Local, LocalNode, eventually};
 
 use super::look::{
-    SOON, cluster, config_names, create_config, daemons, id, leader, local_state, node_seen, nodes,
-    others, settled, text,
+    WAIT_LIMIT, cluster, config_names, create_config, daemons, id, inspect_node, leader,
+    local_state, nodes, others, settled, text,
 };
 use super::refusal::{command, refused, request};
 
 pub(super) fn is_down(by: &LocalNode, node: &str) {
-    eventually("the node is down", SOON, || {
-        let node = node_seen(by, node)?;
+    eventually("the node is down", WAIT_LIMIT, || {
+        let node = inspect_node(by, node)?;
         ensure!(text(&node, "/Status/State") == "down", "{node}");
         Ok(())
     })
@@ -31,7 +31,7 @@ fn a_worker_that_leaves_is_down_at_once_and_may_be_removed_and_join_again() {
     assert!(output.contains("left"), "{output}");
     assert_eq!(local_state(worker).unwrap(), "inactive");
     // The node is down when the command returns, and does not briefly become ready again.
-    let seen = node_seen(manager, &previous).unwrap();
+    let seen = inspect_node(manager, &previous).unwrap();
     assert_eq!(text(&seen, "/Status/State"), "down", "{seen}");
     manager
         .swarmr(&["node", "rm", &previous])
@@ -75,12 +75,12 @@ fn leave_fails_outside_a_cluster() {
 fn manager_leaves_only_by_force_and_the_others_continue() {
     let local = cluster(3, 3).unwrap();
     let leaving = leader(&local).unwrap();
-    let rest: Vec<usize> = (0..3).filter(|place| *place != leaving).collect();
+    let rest: Vec<usize> = (0..3).filter(|index| *index != leaving).collect();
     let node = &local[leaving];
     let previous = id(node).unwrap();
-    let says = ["manager", "--force", "demote"];
-    refused(&node.swarmr(&["leave"]).unwrap(), 5, &says).unwrap();
-    request("POST", "/swarm/leave", json!(null), 503, &says)
+    let phrases = ["manager", "--force", "demote"];
+    refused(&node.swarmr(&["leave"]).unwrap(), 5, &phrases).unwrap();
+    request("POST", "/swarm/leave", json!(null), 503, &phrases)
         .verify(node)
         .unwrap();
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
@@ -91,7 +91,7 @@ fn manager_leaves_only_by_force_and_the_others_continue() {
     let second = &local[rest[1]];
     create_config(&second.api(), "after", "x").unwrap();
     is_down(first, &previous);
-    let seen = node_seen(first, &previous).unwrap();
+    let seen = inspect_node(first, &previous).unwrap();
     assert_eq!(text(&seen, "/Spec/Role"), "worker", "{seen}");
     first
         .swarmr(&["node", "rm", &previous])
@@ -102,7 +102,7 @@ fn manager_leaves_only_by_force_and_the_others_continue() {
 }
 
 #[test]
-fn the_last_manager_takes_the_cluster_with_it() {
+fn last_manager_leaving_destroys_the_cluster() {
     let local = daemons(1).unwrap();
     let node = &local[0];
     node.init().unwrap();
@@ -126,7 +126,7 @@ fn the_last_manager_takes_the_cluster_with_it() {
 fn a_node_is_removed_when_it_is_down_or_by_force() {
     let local = cluster(1, 3).unwrap();
     let manager = &local[0];
-    let [own, alive, dead] = [0, 1, 2].map(|place| id(&local[place]).unwrap());
+    let [own, alive, dead] = [0, 1, 2].map(|index| id(&local[index]).unwrap());
     let refuse = |node: &str, words: &[&str]| {
         refused(&manager.swarmr(&["node", "rm", node]).unwrap(), 4, words).unwrap();
         request("DELETE", format!("/nodes/{node}"), json!(null), 400, words)
@@ -170,7 +170,7 @@ fn a_node_is_removed_when_it_is_down_or_by_force() {
 }
 
 #[test]
-fn a_removed_manager_is_no_manager_any_more() {
+fn removed_manager_loses_its_role() {
     let local: Local = cluster(3, 3).unwrap();
     let removed = (leader(&local).unwrap() + 1) % 3;
     let rest = others(&local, removed);
@@ -194,7 +194,7 @@ fn a_removed_manager_is_no_manager_any_more() {
     local[removed].start().unwrap();
     create_config(&rest[0].api(), "before", "x").unwrap();
     let body = super::look::config("intruder", "x").to_string();
-    let api = local[removed].api().within(super::look::BOUNDED);
+    let api = local[removed].api().within(super::look::RESPONSE_TIMEOUT);
     let reply = api
         .send(
             "POST",

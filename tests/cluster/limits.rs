@@ -17,9 +17,9 @@ use swarmr::state::task::TaskState;
 use testhosts::http::{Api, Reply};
 use testhosts::{LocalNode, Output, eventually};
 
-use super::look::{SOON, cluster, converged, daemons, id, leader, list, run, settled, text};
+use super::look::{WAIT_LIMIT, cluster, converged, daemons, id, leader, list, run, settled, text};
 use super::random::Random;
-use super::visitor::Visitor;
+use super::visitor::PeerClient;
 
 /// A limit on one object.
 struct Limit {
@@ -170,7 +170,7 @@ fn objects_at_each_limit_are_processed_and_those_beyond_it_are_refused() {
     let second = &local[1];
     first.init().unwrap();
     settled(&[first], 1).unwrap();
-    let api = first.api().within(SOON);
+    let api = first.api().within(WAIT_LIMIT);
     for number in 0..256 {
         let network = json!({"Name": format!("n{number}"), "Driver": "overlay"});
         api.post("/networks/create", &network).unwrap();
@@ -198,7 +198,7 @@ fn objects_at_each_limit_are_processed_and_those_beyond_it_are_refused() {
     }
 
     restore(first, second);
-    let api = second.api().within(SOON);
+    let api = second.api().within(WAIT_LIMIT);
     while !created.is_empty() {
         let (kind, name) = created.swap_remove(random.below(created.len()));
         assert!(names(&api, kind).contains(&name), "{name} was not restored");
@@ -232,7 +232,7 @@ fn an_oversized_message_ends_the_session_and_an_unusable_one_raises_an_alert() {
     let manager = &local[0];
     let worker = &local[1];
     worker.kill().unwrap();
-    let visitor = Visitor::disguised_as(worker).unwrap();
+    let visitor = PeerClient::with_identity_of(worker).unwrap();
 
     let oversized = ToManager::Described(NodeDescription {
         hostname: "x".repeat(AGENT_FRAME_BYTES_MAX),
@@ -241,7 +241,7 @@ fn an_oversized_message_ends_the_session_and_an_unusable_one_raises_an_alert() {
     let session = visitor
         .hold_session(manager, vec![hello(worker, 1), oversized])
         .unwrap();
-    eventually("the leader ends the session", SOON, || {
+    eventually("the leader ends the session", WAIT_LIMIT, || {
         ensure!(session.is_finished(), "it is still open");
         let log = manager.log(200);
         ensure!(log.contains("exceeds the limit of 4194304"), "{log}");
@@ -252,7 +252,7 @@ fn an_oversized_message_ends_the_session_and_an_unusable_one_raises_an_alert() {
     let _session = visitor
         .hold_session(manager, vec![hello(worker, 100 << 10)])
         .unwrap();
-    let alert = eventually("the failure raises an alert", SOON, || {
+    let alert = eventually("the failure raises an alert", WAIT_LIMIT, || {
         let status = manager.api().get("/swarmr/v1/status")?;
         let mut alerts = status["alerts"].as_array().into_iter().flatten();
         let alert = alerts.find(|it| it["id"] == "loop-failing").cloned();
@@ -269,7 +269,7 @@ fn an_audit_log_that_cannot_be_written_is_reported_until_it_can() {
     let node = &local[0];
     let folder = local[0].state_dir().join("audit");
     let is_reported = |expected: bool| {
-        eventually("the status follows the audit log", SOON, || {
+        eventually("the status follows the audit log", WAIT_LIMIT, || {
             let warnings = node.api().get("/swarmr/v1/status")?["warnings"].to_string();
             let is_listed = warnings.contains("keeps failing at writing the audit log");
             ensure!(is_listed == expected, "{warnings}");
@@ -277,7 +277,7 @@ fn an_audit_log_that_cannot_be_written_is_reported_until_it_can() {
         })
         .unwrap();
     };
-    eventually("a file takes the directory's place", SOON, || {
+    eventually("a file takes the directory's place", WAIT_LIMIT, || {
         fs::remove_dir_all(&folder)?;
         Ok(fs::write(&folder, "")?)
     })
@@ -322,7 +322,7 @@ fn a_worker_that_sends_the_largest_messages_does_not_unseat_the_leader() {
     let mut messages = vec![hello(worker, 1)];
     messages.extend(vec![ToManager::Reports(vec![report; count]); 12]);
     let before = term();
-    let visitor = Visitor::disguised_as(worker).unwrap();
+    let visitor = PeerClient::with_identity_of(worker).unwrap();
     visitor.report(leading, &messages).unwrap();
     assert_eq!(term(), before);
 }

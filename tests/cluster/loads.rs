@@ -4,10 +4,10 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{BOUNDED, SOON, cluster, run};
+use super::look::{RESPONSE_TIMEOUT, WAIT_LIMIT, cluster, run};
 
 fn load(node: &LocalNode) -> Result<Value> {
-    node.api().within(BOUNDED).get("/swarmr/v1/load")
+    node.api().within(RESPONSE_TIMEOUT).get("/swarmr/v1/load")
 }
 
 fn count(report: &Value, kind: &str) -> usize {
@@ -22,7 +22,7 @@ fn every_manager_reports_all_task_usage_and_unresponsive_nodes() -> Result<()> {
         "service create -d --name web --mode global busy-40:1",
     );
     for node in local.iter() {
-        eventually("three busy tasks", SOON, || {
+        eventually("three busy tasks", WAIT_LIMIT, || {
             let report = load(node)?;
             ensure!(count(&report, "Tasks") == 3, "{report}");
             ensure!(count(&report, "Nodes") == 3, "{report}");
@@ -34,12 +34,16 @@ fn every_manager_reports_all_task_usage_and_unresponsive_nodes() -> Result<()> {
         })?;
     }
     local[2].kill()?;
-    eventually("two nodes report usage and one does not", SOON, || {
-        let report = load(&local[0])?;
-        let told = ["Nodes", "Tasks", "Errors"].map(|kind| count(&report, kind));
-        ensure!(told == [2, 2, 1], "{report}");
-        Ok(())
-    })
+    eventually(
+        "two nodes report usage and one does not",
+        WAIT_LIMIT,
+        || {
+            let report = load(&local[0])?;
+            let counts = ["Nodes", "Tasks", "Errors"].map(|kind| count(&report, kind));
+            ensure!(counts == [2, 2, 1], "{report}");
+            Ok(())
+        },
+    )
 }
 
 #[test]
@@ -52,9 +56,9 @@ fn tasks_are_scraped_for_their_autoscaling_metrics() -> Result<()> {
         "Name": "work", "TaskTemplate": {"ContainerSpec": {"Image": "queue-30:1"}},
         "Swarmr": {"Autoscale": autoscale},
     });
-    let api = local[0].api().within(BOUNDED);
+    let api = local[0].api().within(RESPONSE_TIMEOUT);
     api.post("/services/create", &spec)?;
-    eventually("its queue is known", SOON, || {
+    eventually("its queue is known", WAIT_LIMIT, || {
         let report = load(&local[0])?;
         let custom = &report["Tasks"][0]["Custom"];
         ensure!(*custom == json!({"queue": 30.0}), "{report}");

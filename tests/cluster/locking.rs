@@ -12,15 +12,16 @@ use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
 use super::look::{
-    SOON, containers, converged, create_config, daemons, local_state, run, settled, standing,
+    WAIT_LIMIT, containers, converged, create_config, daemons, local_state, run, settled,
+    swarm_info,
 };
 
 const CANARY: &str = "canary-that-nobody-may-see";
 /// Entries of the state directory to skip: the fake engine's state, and the in-memory mounts.
-const NOT_OURS: [&str; 2] = ["fake-engine", "memory"];
+const SKIPPED_ENTRIES: [&str; 2] = ["fake-engine", "memory"];
 
 /// Returns a text and its Base64 encodings at every alignment.
-fn forms(text: &str) -> Vec<Vec<u8>> {
+fn encodings(text: &str) -> Vec<Vec<u8>> {
     let shifted = (0..3).map(|shift| {
         let written = STANDARD.encode([&vec![0; shift], text.as_bytes()].concat());
         // The first and last characters also depend on the surrounding bytes.
@@ -30,21 +31,21 @@ fn forms(text: &str) -> Vec<Vec<u8>> {
 }
 
 /// Returns the files under `folder` that contain any of `wanted`.
-fn holding(folder: &Path, wanted: &[Vec<u8>]) -> Vec<String> {
+fn files_containing(folder: &Path, expected: &[Vec<u8>]) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {
         let entry = entry.unwrap();
         let path = entry.path();
         let name = entry.file_name();
-        if NOT_OURS.iter().any(|other| name == *other) {
+        if SKIPPED_ENTRIES.iter().any(|other| name == *other) {
             continue;
         }
         if path.is_dir() {
-            found.extend(holding(&path, wanted));
+            found.extend(files_containing(&path, expected));
         } else if path.is_file() {
             let bytes = fs::read(&path).unwrap();
             let holds = |text: &Vec<u8>| bytes.windows(text.len()).any(|part| part == text);
-            if wanted.iter().any(holds) {
+            if expected.iter().any(holds) {
                 found.push(path.display().to_string());
             }
         }
@@ -52,11 +53,15 @@ fn holding(folder: &Path, wanted: &[Vec<u8>]) -> Vec<String> {
     found
 }
 
-fn shows_nothing(node: &LocalNode, keys: &[&str]) {
+fn assert_no_plaintext(node: &LocalNode, keys: &[&str]) {
     let folder = node.state_dir();
-    let showing = |text: &str| holding(&folder, &[text.as_bytes().to_vec()]);
+    let showing = |text: &str| files_containing(&folder, &[text.as_bytes().to_vec()]);
     for secret in [&[CANARY], keys].concat() {
-        assert_eq!(holding(&folder, &forms(secret)), [""; 0], "{secret}");
+        assert_eq!(
+            files_containing(&folder, &encodings(secret)),
+            [""; 0],
+            "{secret}"
+        );
     }
     // The CA's and the node's private keys, join tokens, and service specs.
     for secret in ["BEGIN PRIVATE KEY", "SWMTKN-1-", "registry.example"] {
@@ -67,7 +72,7 @@ fn shows_nothing(node: &LocalNode, keys: &[&str]) {
 }
 
 /// Runs a client with `input` on standard input. Returns whether it succeeded, and its output.
-fn told(program: &str, node: &LocalNode, words: &str, input: &str) -> (bool, String) {
+fn run_with_stdin(program: &str, node: &LocalNode, words: &str, input: &str) -> (bool, String) {
     let mut client = Command::new(program)
         .arg("-H")
         .arg(format!("unix://{}", node.socket().display()))
@@ -87,7 +92,7 @@ fn told(program: &str, node: &LocalNode, words: &str, input: &str) -> (bool, Str
 }
 
 fn swarmr(node: &LocalNode, words: &str, input: &str) -> (bool, String) {
-    told(env!("CARGO_BIN_EXE_swarmr"), node, words, input)
+    run_with_stdin(env!("CARGO_BIN_EXE_swarmr"), node, words, input)
 }
 
 fn restart(node: &LocalNode, state: &str) {
@@ -155,7 +160,7 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
     first.init().unwrap();
     entrust(first);
     let tasks = converged(first, "web", 2).unwrap();
-    shows_nothing(first, &[]);
+    assert_no_plaintext(first, &[]);
     restart(first, "active");
     is_all_there(first, &tasks);
 
@@ -167,11 +172,11 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
     );
     let engine = containers(first).unwrap();
     restart(first, "locked");
-    shows_nothing(first, &[&key]);
-    let answer = first.api().send("GET", "/nodes", "", b"").unwrap();
-    assert_eq!(answer.status, 503);
+    assert_no_plaintext(first, &[&key]);
+    let response = first.api().send("GET", "/nodes", "", b"").unwrap();
+    assert_eq!(response.status, 503);
     assert!(
-        answer
+        response
             .text()
             .contains("Swarm is encrypted and needs to be unlocked")
     );
@@ -199,7 +204,7 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
     unlock(first, &key);
     is_all_there(first, &tasks);
     assert_eq!(containers(first).unwrap(), engine);
-    shows_nothing(first, &[&key]);
+    assert_no_plaintext(first, &[&key]);
 
     // Managers that join are locked too. One that is offline misses a key rotation.
     let token = run(first, "join-token -q manager");
@@ -214,7 +219,7 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
     unlock(third, &key);
     settled(&[first, second, third], 3).unwrap();
     for node in [first, second, third] {
-        eventually("the manager takes the new key", SOON, || {
+        eventually("the manager takes the new key", WAIT_LIMIT, || {
             node.kill()?;
             node.start()?;
             let (unlocked, output) = swarmr(node, "unlock", &rotated);
@@ -226,7 +231,7 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
         })
         .unwrap();
         settled(&[first, second, third], 3).unwrap();
-        shows_nothing(node, &[&key, &rotated]);
+        assert_no_plaintext(node, &[&key, &rotated]);
     }
     restart(first, "locked");
     refuses(first, &key);
@@ -250,7 +255,7 @@ fn dockers_client_locks_and_unlocks_managers() {
         let local = daemons(1).unwrap();
         let node = &local[0];
         let address = local[0].address();
-        let ask = |words: &str, input: &str| told(docker, node, words, input);
+        let ask = |words: &str, input: &str| run_with_stdin(docker, node, words, input);
         let done = |words: &str, input: &str| {
             let (is_done, output) = ask(words, input);
             assert!(is_done, "{docker} {words}: {output}");
@@ -281,7 +286,7 @@ fn dockers_client_locks_and_unlocks_managers() {
         assert!(output.contains("SWMKEY-1-"), "{output}");
         restart(node, "locked");
         done("swarm leave --force", "");
-        assert_eq!(standing(node).unwrap()["LocalNodeState"], "inactive");
+        assert_eq!(swarm_info(node).unwrap()["LocalNodeState"], "inactive");
         done(&format!("swarm init {addresses}"), "");
     }
 }

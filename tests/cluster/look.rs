@@ -14,9 +14,9 @@ use crate::api::harness::encoded;
 
 /// Timeout for any condition that must become true. It is generous, because the host may be busy
 /// with other tests.
-pub(crate) const SOON: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(60);
 /// Timeout for any response. A daemon that exceeds it has hung.
-pub(crate) const BOUNDED: Duration = Duration::from_secs(20);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts daemons that are not in a cluster.
 pub(crate) fn daemons(count: usize) -> Result<Local> {
@@ -40,11 +40,11 @@ pub(crate) fn cluster(managers: usize, nodes: usize) -> Result<Local> {
 /// Waits until each of `managers` sees `nodes` nodes, all ready, with exactly these managers and
 /// one leader.
 pub(crate) fn settled(managers: &[&LocalNode], nodes: usize) -> Result<()> {
-    let wanted: BTreeSet<String> = managers
+    let expected: BTreeSet<String> = managers
         .iter()
         .map(|node| id(node))
         .collect::<Result<_>>()?;
-    eventually("the cluster settles", SOON, || {
+    eventually("the cluster settles", WAIT_LIMIT, || {
         for manager in managers {
             let seen = self::nodes(manager)?;
             ensure!(
@@ -63,7 +63,7 @@ pub(crate) fn settled(managers: &[&LocalNode], nodes: usize) -> Result<()> {
                 .map(|node| text(node, "/ID"))
                 .collect();
             ensure!(
-                reachable == wanted,
+                reachable == expected,
                 "{} sees managers {reachable:?}",
                 manager.name()
             );
@@ -82,40 +82,42 @@ pub(crate) fn run(node: &LocalNode, words: &str) -> String {
 }
 
 /// Returns the two of three managers other than `place`.
-pub(crate) fn others(local: &Local, place: usize) -> Vec<&LocalNode> {
+pub(crate) fn others(local: &Local, index: usize) -> Vec<&LocalNode> {
     (0..3)
-        .filter(|other| *other != place)
+        .filter(|other| *other != index)
         .map(|other| &local[other])
         .collect()
 }
 
 /// Returns the nodes as `node` lists them.
 pub(crate) fn nodes(node: &LocalNode) -> Result<Vec<Value>> {
-    list(&node.api().within(BOUNDED), "/nodes")
+    list(&node.api().within(RESPONSE_TIMEOUT), "/nodes")
 }
 
 /// Returns one node as `by` sees it.
-pub(crate) fn node_seen(by: &LocalNode, id: &str) -> Result<Value> {
-    by.api().within(BOUNDED).get(&format!("/nodes/{id}"))
+pub(crate) fn inspect_node(by: &LocalNode, id: &str) -> Result<Value> {
+    by.api()
+        .within(RESPONSE_TIMEOUT)
+        .get(&format!("/nodes/{id}"))
 }
 
 /// Returns a daemon's node ID. Fails if it is not in a cluster.
 pub(crate) fn id(node: &LocalNode) -> Result<String> {
-    let swarm = standing(node)?;
+    let swarm = swarm_info(node)?;
     let id = text(&swarm, "/NodeID");
     ensure!(!id.is_empty(), "{} is in no cluster: {swarm}", node.name());
     Ok(id)
 }
 
 /// Returns the `Swarm` field of `GET /info`.
-pub(crate) fn standing(node: &LocalNode) -> Result<Value> {
-    let info = node.api().within(BOUNDED).get("/info")?;
+pub(crate) fn swarm_info(node: &LocalNode) -> Result<Value> {
+    let info = node.api().within(RESPONSE_TIMEOUT).get("/info")?;
     info.get("Swarm").cloned().context("no Swarm in /info")
 }
 
 /// Returns `LocalNodeState`, such as `inactive`, `pending` or `active`.
 pub(crate) fn local_state(node: &LocalNode) -> Result<String> {
-    Ok(text(&standing(node)?, "/LocalNodeState"))
+    Ok(text(&swarm_info(node)?, "/LocalNodeState"))
 }
 
 fn leader_among(nodes: &[Value]) -> Result<String> {
@@ -132,10 +134,10 @@ fn leader_among(nodes: &[Value]) -> Result<String> {
 
 /// Returns the index in `local` of the leader that the running managers agree on.
 pub(crate) fn leader(local: &Local) -> Result<usize> {
-    eventually("there is a leader", SOON, || {
+    eventually("there is a leader", WAIT_LIMIT, || {
         let mut seen = BTreeSet::new();
         for node in local.iter().filter(|node| node.is_running()) {
-            if standing(node)?.get("ControlAvailable") == Some(&json!(true)) {
+            if swarm_info(node)?.get("ControlAvailable") == Some(&json!(true)) {
                 seen.insert(leader_among(&nodes(node)?)?);
             }
         }
@@ -145,7 +147,7 @@ pub(crate) fn leader(local: &Local) -> Result<usize> {
             .enumerate()
             .find(|(_, node)| node.is_running() && id(node).is_ok_and(|id| seen.contains(&id)));
         found
-            .map(|(place, _)| place)
+            .map(|(index, _)| index)
             .context("the leader is not running")
     })
 }
@@ -171,14 +173,16 @@ pub(crate) fn runs(task: &Value) -> bool {
 /// Waits until exactly `count` tasks of a service are running and none is in transition, and
 /// returns them.
 pub(crate) fn converged(node: &LocalNode, service: &str, count: usize) -> Result<Vec<Value>> {
-    let api = node.api().within(BOUNDED);
-    eventually(&format!("{count} tasks of {service} run"), SOON, || {
-        all_run(&api, service, count)
-    })
+    let api = node.api().within(RESPONSE_TIMEOUT);
+    eventually(
+        &format!("{count} tasks of {service} run"),
+        WAIT_LIMIT,
+        || check_converged(&api, service, count),
+    )
 }
 
 /// Like `converged`, but fails instead of waiting.
-pub(crate) fn all_run(api: &Api, service: &str, count: usize) -> Result<Vec<Value>> {
+pub(crate) fn check_converged(api: &Api, service: &str, count: usize) -> Result<Vec<Value>> {
     let all = tasks(api, service)?;
     let running: Vec<Value> = all.iter().filter(|task| runs(task)).cloned().collect();
     let under_way = all.iter().filter(|task| !runs(task) && !ended(task));
@@ -252,16 +256,18 @@ fn containers_in(state_dir: &Path) -> Result<BTreeMap<String, Container>> {
 }
 
 /// Waits until the engines run exactly the containers of these tasks.
-pub(crate) fn engines_hold(local: &Local, tasks: &[Value]) -> Result<()> {
+pub(crate) fn wait_for_engine_containers(local: &Local, tasks: &[Value]) -> Result<()> {
     let state_dirs: Vec<PathBuf> = local.iter().map(LocalNode::state_dir).collect();
-    eventually("the engines hold the tasks and no others", SOON, || {
-        engines_hold_now(&state_dirs, tasks)
-    })
+    eventually(
+        "the engines hold the tasks and no others",
+        WAIT_LIMIT,
+        || check_engine_containers(&state_dirs, tasks),
+    )
 }
 
-/// Like `engines_hold`, but takes the daemons' state directories and fails instead of waiting.
-pub(crate) fn engines_hold_now(state_dirs: &[PathBuf], tasks: &[Value]) -> Result<()> {
-    let wanted: BTreeSet<String> = tasks.iter().map(|task| text(task, "/ID")).collect();
+/// Like `wait_for_engine_containers`, but takes the daemons' state directories and fails instead of waiting.
+pub(crate) fn check_engine_containers(state_dirs: &[PathBuf], tasks: &[Value]) -> Result<()> {
+    let expected: BTreeSet<String> = tasks.iter().map(|task| text(task, "/ID")).collect();
     let mut held = BTreeSet::new();
     for state_dir in state_dirs {
         let containers = containers_in(state_dir)?;
@@ -274,12 +280,12 @@ pub(crate) fn engines_hold_now(state_dirs: &[PathBuf], tasks: &[Value]) -> Resul
             ensure!(is_first, "two containers of task {}", container.task);
         }
     }
-    ensure!(held == wanted, "held {held:?}, wanted {wanted:?}");
+    ensure!(held == expected, "held {held:?}, wanted {expected:?}");
     Ok(())
 }
 
 /// Returns how many containers a daemon's fake engine has ever created.
-pub(crate) fn ever_created(node: &LocalNode) -> Result<u64> {
+pub(crate) fn containers_created_total(node: &LocalNode) -> Result<u64> {
     let engine = engine_file(&node.state_dir())?;
     engine
         .get("created")
@@ -307,12 +313,12 @@ fn engine_file(state_dir: &Path) -> Result<Value> {
 
 /// Returns the replicated state without the parts that change by themselves. Two results are equal
 /// if nothing was written in between.
-pub(crate) fn agreed(node: &LocalNode) -> Result<Value> {
-    agreed_at(&node.api().within(BOUNDED))
+pub(crate) fn replicated_state(node: &LocalNode) -> Result<Value> {
+    replicated_state_at(&node.api().within(RESPONSE_TIMEOUT))
 }
 
-/// Like `agreed`, for any Docker-compatible API.
-pub(crate) fn agreed_at(api: &Api) -> Result<Value> {
+/// Like `replicated_state`, for any Docker-compatible API.
+pub(crate) fn replicated_state_at(api: &Api) -> Result<Value> {
     let specs: Vec<Value> = list(api, "/nodes")?
         .iter()
         .map(|node| json!([node.get("ID"), node.get("Spec")]))
@@ -328,15 +334,15 @@ pub(crate) fn agreed_at(api: &Api) -> Result<Value> {
 
 /// Creates a config and returns its id.
 pub(crate) fn create_config(api: &Api, name: &str, data: &str) -> Result<String> {
-    let made = api.post("/configs/create", &config(name, data))?;
-    Ok(text(&made, "/ID"))
+    let created = api.post("/configs/create", &config(name, data))?;
+    Ok(text(&created, "/ID"))
 }
 
 /// Creates a config, retrying until the write is accepted. A conflict counts as success, because an
 /// attempt with an unknown outcome may have created it.
-pub(crate) fn create_config_soon(node: &LocalNode, name: &str) -> Result<()> {
-    let api = node.api().within(BOUNDED);
-    eventually("a write is accepted", SOON, || {
+pub(crate) fn create_config_with_retry(node: &LocalNode, name: &str) -> Result<()> {
+    let api = node.api().within(RESPONSE_TIMEOUT);
+    eventually("a write is accepted", WAIT_LIMIT, || {
         match create_config(&api, name, "x") {
             Err(error) if !format!("{error:#}").contains("status 409") => Err(error),
             _ => Ok(()),
@@ -346,7 +352,7 @@ pub(crate) fn create_config_soon(node: &LocalNode, name: &str) -> Result<()> {
 
 /// Returns the names of all configs, as `node` sees them.
 pub(crate) fn config_names(node: &LocalNode) -> Result<BTreeSet<String>> {
-    let configs = list(&node.api().within(BOUNDED), "/configs")?;
+    let configs = list(&node.api().within(RESPONSE_TIMEOUT), "/configs")?;
     Ok(configs
         .iter()
         .map(|config| text(config, "/Spec/Name"))

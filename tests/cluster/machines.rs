@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use testhosts::{Host, Hosts, Output, Setup, config_body, eventually};
 
-use super::look::{BOUNDED, SOON, all_run, spread, text};
+use super::look::{RESPONSE_TIMEOUT, WAIT_LIMIT, check_converged, spread, text};
 
 const MANAGERS: usize = 3;
 /// Where a daemon's disk is mounted on its host.
@@ -17,16 +17,16 @@ fn form(hosts: &Hosts) -> Result<()> {
     let worker = hosts[MANAGERS].address();
     hosts.each(|host| {
         if host.address() == worker {
-            return host.start_daemon_alone_at("-50m");
+            return host.start_fake_daemon_with_clock_offset("-50m");
         }
         let mount = format!("mkdir -p {DISK} && mount -t tmpfs -o size=1g,mode=700 disk {DISK}");
         host.sh(&mount)?.ok()?;
-        host.start_daemon_alone(&[])
+        host.start_fake_daemon(&[])
     })?;
     let first = &hosts[0];
     run(first, &format!("init --advertise-addr {}", first.address()))?;
-    for (place, host) in hosts.iter().enumerate().skip(1) {
-        let role = if place < MANAGERS {
+    for (index, host) in hosts.iter().enumerate().skip(1) {
+        let role = if index < MANAGERS {
             "manager"
         } else {
             "worker"
@@ -34,8 +34,8 @@ fn form(hosts: &Hosts) -> Result<()> {
         let token = run(first, &format!("join-token -q {role}"))?;
         run(host, &format!("join --token {token} {}", first.address()))?;
     }
-    eventually("the cluster is stable", SOON, || {
-        first.swarmr_api()?.at_rest(MANAGERS + 1, MANAGERS)
+    eventually("the cluster is stable", WAIT_LIMIT, || {
+        first.swarmr_api()?.ensure_stable(MANAGERS + 1, MANAGERS)
     })
 }
 
@@ -46,12 +46,16 @@ fn run(host: &Host, words: &str) -> Result<String> {
     host.swarmr(&words).and_then(Output::ok)
 }
 
-fn status_says(host: &Host, words: &str) -> Result<()> {
-    eventually(&format!("the status contains {words:?}"), SOON, || {
-        let status = host.swarmr(&["status"])?.stdout;
-        ensure!(status.contains(words), "{status}");
-        Ok(())
-    })
+fn wait_for_status_text(host: &Host, words: &str) -> Result<()> {
+    eventually(
+        &format!("the status contains {words:?}"),
+        WAIT_LIMIT,
+        || {
+            let status = host.swarmr(&["status"])?.stdout;
+            ensure!(status.contains(words), "{status}");
+            Ok(())
+        },
+    )
 }
 
 fn resize_disk(host: &Host, mib: u32) -> Result<()> {
@@ -67,12 +71,12 @@ fn leader(hosts: &Hosts) -> Result<&Host> {
 }
 
 /// Shrinks the leader's disk and waits until it has transferred leadership.
-fn crowd_leader(hosts: &Hosts) -> Result<&Host> {
-    let crowded = eventually("a leader is elected", SOON, || leader(hosts))?;
+fn shrink_leader_disk(hosts: &Hosts) -> Result<&Host> {
+    let crowded = eventually("a leader is elected", WAIT_LIMIT, || leader(hosts))?;
     resize_disk(crowded, 200)?;
     eventually(
         "a manager with more free disk space is the leader",
-        SOON,
+        WAIT_LIMIT,
         || {
             let leads = leader(hosts)?.name();
             ensure!(leads != crowded.name(), "{leads} does");
@@ -82,20 +86,20 @@ fn crowd_leader(hosts: &Hosts) -> Result<&Host> {
 }
 
 #[test]
-fn while_most_managers_disks_are_nearly_full_only_what_can_wait_waits() {
+fn disk_pressure_on_most_managers_blocks_only_deferrable_writes() {
     let setup = Setup::swarmr(4, env!("CARGO_BIN_EXE_swarmr"));
     let hosts = Hosts::new(&setup).unwrap();
     form(&hosts).unwrap();
     let node = &hosts[0];
     let worker = &hosts[MANAGERS];
-    let api = node.swarmr_api().unwrap().within(BOUNDED);
+    let api = node.swarmr_api().unwrap().within(RESPONSE_TIMEOUT);
     run(node, "service create -d --name web --replicas 4 web:1").unwrap();
     run(node, "service create -d --name old web:1").unwrap();
 
-    crowd_leader(&hosts).unwrap();
+    shrink_leader_disk(&hosts).unwrap();
     api.create_config("two-can-write").unwrap();
-    let crowded = crowd_leader(&hosts).unwrap();
-    status_says(node, "too many managers").unwrap();
+    let crowded = shrink_leader_disk(&hosts).unwrap();
+    wait_for_status_text(node, "too many managers").unwrap();
     let path = "/configs/create";
     let body = config_body("refused");
     let refused = api.send("POST", path, "application/json", &body).unwrap();
@@ -112,8 +116,8 @@ fn while_most_managers_disks_are_nearly_full_only_what_can_wait_waits() {
     let info = worker.swarmr_api().unwrap().get("/info").unwrap();
     let id = text(&info, "/Swarm/NodeID");
     run(node, &format!("node update --availability drain {id}")).unwrap();
-    eventually("all tasks run on managers", SOON, || {
-        let on = spread(&all_run(&api, "web", 4)?);
+    eventually("all tasks run on managers", WAIT_LIMIT, || {
+        let on = spread(&check_converged(&api, "web", 4)?);
         ensure!(!on.contains_key(&id), "{on:?}");
         Ok(())
     })
@@ -121,8 +125,8 @@ fn while_most_managers_disks_are_nearly_full_only_what_can_wait_waits() {
 
     resize_disk(crowded, 1024).unwrap();
     let again = || api.create_config("with-room-again");
-    eventually("everything is written again", SOON, again).unwrap();
-    status_says(node, "behind the leader's").unwrap();
+    eventually("everything is written again", WAIT_LIMIT, again).unwrap();
+    wait_for_status_text(node, "behind the leader's").unwrap();
 }
 
 #[test]
@@ -132,15 +136,15 @@ fn removed_configs_give_their_disk_space_back() {
     // The disk has only 14 MiB more than a manager requires.
     let mount = format!("mkdir -p {DISK} && mount -t tmpfs -o size=270m,mode=700 disk {DISK}");
     host.sh(&mount).unwrap().ok().unwrap();
-    host.start_daemon_alone(&[]).unwrap();
+    host.start_fake_daemon(&[]).unwrap();
     run(host, &format!("init --advertise-addr {}", host.address())).unwrap();
-    let api = host.swarmr_api().unwrap().within(BOUNDED);
+    let api = host.swarmr_api().unwrap().within(RESPONSE_TIMEOUT);
     let large = json!({"Name": "large", "Data": "AAAA".repeat(330_000)});
     for _ in 0..24 {
         api.post("/configs/create", &large).unwrap();
         api.delete("/configs/large").unwrap();
     }
-    eventually("the log is compacted", SOON, || {
+    eventually("the log is compacted", WAIT_LIMIT, || {
         let used = host.sh(&format!("du -sm {DISK}/raft | cut -f1"))?.ok()?;
         ensure!(used.parse::<u32>()? < 14, "{used} MiB");
         Ok(())
@@ -155,9 +159,9 @@ fn distant_managers_lengthen_their_election_timeout_and_elect_after_a_restart() 
     let first = &hosts[0];
     let second = &hosts[1];
     let start = || {
-        first.start_daemon_alone(&[]).unwrap();
+        first.start_fake_daemon(&[]).unwrap();
         let flags = ["--min-election-timeout=5s"];
-        second.start_daemon_alone(&flags).unwrap();
+        second.start_fake_daemon(&flags).unwrap();
     };
     let one_way = Duration::from_millis(150);
     let delayed = hosts.each(|host| host.delay_packets(one_way, &[first, second]));
@@ -167,14 +171,14 @@ fn distant_managers_lengthen_their_election_timeout_and_elect_after_a_restart() 
     let token = run(first, "join-token -q manager").unwrap();
     run(second, &format!("join --token {token} {}", first.address())).unwrap();
     for (host, range) in [(first, 0.9..=4.0), (second, 5.0..=5.0)] {
-        eventually("the election timeout fits", SOON, || {
+        eventually("the election timeout fits", WAIT_LIMIT, || {
             let metrics = host.swarmr_api()?.send("GET", "/metrics", "", b"")?.text();
             let mut lines = metrics.lines();
             let value =
                 lines.find_map(|it| it.strip_prefix("swarmr_raft_election_timeout_seconds "));
             let seconds: f64 = value.context("no such metric")?.parse()?;
             ensure!(range.contains(&seconds), "{seconds}");
-            host.swarmr_api()?.at_rest(2, 2)
+            host.swarmr_api()?.ensure_stable(2, 2)
         })
         .unwrap();
     }
@@ -182,5 +186,5 @@ fn distant_managers_lengthen_their_election_timeout_and_elect_after_a_restart() 
     hosts.each(Host::kill_daemon).unwrap();
     start();
     let write = || second.swarmr_api()?.create_config("after-the-restart");
-    eventually("a write is accepted", SOON, write).unwrap();
+    eventually("a write is accepted", WAIT_LIMIT, write).unwrap();
 }

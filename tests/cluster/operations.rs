@@ -9,15 +9,15 @@ use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
 use super::look::{
-    BOUNDED, SOON, cluster, config, config_names, create_config, daemons, leader, list, others,
-    run, settled, text,
+    RESPONSE_TIMEOUT, WAIT_LIMIT, cluster, config, config_names, create_config, daemons, leader,
+    list, others, run, settled, text,
 };
 
 const KEY: &str = "8e03978e-40d5-43e8-bc93-6894a57f9324";
 
 /// Sends a write with an idempotency key, and returns the response's status and body.
 fn write(node: &LocalNode, key: &str, name: &str) -> Result<(u16, Value)> {
-    let api = node.api().within(BOUNDED).named(key);
+    let api = node.api().within(RESPONSE_TIMEOUT).named(key);
     let body = config(name, "x").to_string();
     let kind = "application/json";
     let reply = api.send("POST", "/configs/create", kind, body.as_bytes())?;
@@ -26,11 +26,11 @@ fn write(node: &LocalNode, key: &str, name: &str) -> Result<(u16, Value)> {
 
 fn told(node: &LocalNode, key: &str) -> Result<Value> {
     let path = format!("/swarmr/v1/operations/{key}");
-    node.api().within(BOUNDED).get(&path)
+    node.api().within(RESPONSE_TIMEOUT).get(&path)
 }
 
 #[test]
-fn the_same_key_through_two_managers_makes_one_object_also_after_a_restart() {
+fn idempotency_key_holds_across_managers_and_restarts() {
     let local = cluster(3, 3).unwrap();
     let (status, made) = write(&local[0], KEY, "once").unwrap();
     assert_eq!(status, 201, "{made}");
@@ -38,16 +38,19 @@ fn the_same_key_through_two_managers_makes_one_object_also_after_a_restart() {
     let (status, refused) = write(&local[2], KEY, "other").unwrap();
     assert_eq!(status, 409, "{refused}");
 
-    let led = leader(&local).unwrap();
-    local[led].kill().unwrap();
-    let rest = others(&local, led);
+    let leader_index = leader(&local).unwrap();
+    local[leader_index].kill().unwrap();
+    let rest = others(&local, leader_index);
     assert_eq!(write(rest[0], KEY, "once").unwrap(), (201, made.clone()));
     rest[1].kill().unwrap();
-    for node in [&local[led], rest[1]] {
+    for node in [&local[leader_index], rest[1]] {
         node.start().unwrap();
     }
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
-    assert_eq!(write(&local[led], KEY, "once").unwrap(), (201, made));
+    assert_eq!(
+        write(&local[leader_index], KEY, "once").unwrap(),
+        (201, made)
+    );
     assert_eq!(config_names(&local[0]).unwrap(), ["once".to_owned()].into());
     let output = run(rest[0], &format!("op {KEY}"));
     assert!(
@@ -59,7 +62,7 @@ fn the_same_key_through_two_managers_makes_one_object_also_after_a_restart() {
 #[test]
 fn concurrent_identical_writes_apply_once_and_all_get_the_result() {
     let local = cluster(3, 3).unwrap();
-    let answers: Vec<(u16, Value)> = thread::scope(|scope| {
+    let responses: Vec<(u16, Value)> = thread::scope(|scope| {
         let sent = (0..12).map(|sender| {
             let node = &local[sender % 3];
             scope.spawn(move || write(node, KEY, "once").unwrap())
@@ -67,8 +70,11 @@ fn concurrent_identical_writes_apply_once_and_all_get_the_result() {
         let sent: Vec<_> = sent.collect();
         sent.into_iter().map(|it| it.join().unwrap()).collect()
     });
-    assert_eq!(answers[0].0, 201, "{answers:?}");
-    assert!(answers.iter().all(|it| *it == answers[0]), "{answers:?}");
+    assert_eq!(responses[0].0, 201, "{responses:?}");
+    assert!(
+        responses.iter().all(|it| *it == responses[0]),
+        "{responses:?}"
+    );
     assert_eq!(config_names(&local[1]).unwrap().len(), 1);
 }
 
@@ -76,21 +82,21 @@ fn concurrent_identical_writes_apply_once_and_all_get_the_result() {
 fn operation_id_gives_the_outcome_after_the_leader_dies() {
     let local = cluster(3, 3).unwrap();
     for round in 0..4 {
-        let led = leader(&local).unwrap();
-        let rest = others(&local, led);
+        let leader_index = leader(&local).unwrap();
+        let rest = others(&local, leader_index);
         let key = format!("key-{round}");
         let name = format!("lost-{round}");
         let answered = thread::scope(|scope| {
-            let sent = scope.spawn(|| write(&local[led], &key, &name));
+            let sent = scope.spawn(|| write(&local[leader_index], &key, &name));
             // Kill the leader before, during or after the write.
             thread::sleep(Duration::from_millis(3 * round));
-            local[led].kill().unwrap();
+            local[leader_index].kill().unwrap();
             sent.join().unwrap()
         });
         let known = told(rest[0], &key).unwrap();
         let is_there = config_names(rest[1]).unwrap().contains(&name);
-        let wanted = if is_there { "done" } else { "never-taken" };
-        assert_eq!(text(&known, "/Outcome"), wanted, "{known}");
+        let expected = if is_there { "done" } else { "never-taken" };
+        assert_eq!(text(&known, "/Outcome"), expected, "{known}");
         assert!(is_there || answered.is_err(), "{answered:?}");
 
         // In either case the write can be retried, and takes effect once.
@@ -98,7 +104,7 @@ fn operation_id_gives_the_outcome_after_the_leader_dies() {
         assert_eq!(status, 201, "{made}");
         let known = told(rest[0], &key).unwrap();
         assert_eq!(text(&known, "/Record/ID"), text(&made, "/ID"));
-        local[led].start().unwrap();
+        local[leader_index].start().unwrap();
         settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     }
 }
@@ -122,7 +128,7 @@ fn audit_log_is_on_every_manager_and_reveals_tampering() {
     assert_eq!(records[3]["Number"], json!(4));
 
     let folder = node.state_dir().join("audit");
-    let path = eventually("the records are on the disk", SOON, || {
+    let path = eventually("the records are on the disk", WAIT_LIMIT, || {
         let file = fs::read_dir(&folder)?.next().context("no file")??;
         let lines = fs::read_to_string(file.path())?;
         ensure!(lines.lines().count() == 4, "{lines}");
@@ -150,8 +156,8 @@ fn audit_log_is_on_every_manager_and_reveals_tampering() {
     fs::write(&path, &whole).unwrap();
     node.kill().unwrap();
     node.start().unwrap();
-    create_config(&node.api().within(BOUNDED), "fourth", "x").unwrap();
-    eventually("the next record exists", SOON, || {
+    create_config(&node.api().within(RESPONSE_TIMEOUT), "fourth", "x").unwrap();
+    eventually("the next record exists", WAIT_LIMIT, || {
         let lines = fs::read_to_string(&path)?;
         ensure!(lines.lines().count() == 5, "{lines}");
         Ok(())

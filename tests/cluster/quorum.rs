@@ -8,13 +8,13 @@ use serde_json::json;
 use testhosts::LocalNode;
 
 use super::look::{
-    BOUNDED, cluster, config, config_names, create_config, create_config_soon, leader, settled,
-    standing, text,
+    RESPONSE_TIMEOUT, cluster, config, config_names, create_config, create_config_with_retry,
+    leader, settled, swarm_info, text,
 };
 use super::refusal::{command, request, verify_all};
 
 /// Runs `work` on all items concurrently.
-fn at_once<T: Sync>(all: &[T], work: impl Fn(&T) -> Result<()> + Sync) -> Vec<Result<()>> {
+fn run_concurrently<T: Sync>(all: &[T], work: impl Fn(&T) -> Result<()> + Sync) -> Vec<Result<()>> {
     thread::scope(|scope| {
         let running: Vec<_> = all.iter().map(|one| scope.spawn(|| work(one))).collect();
         let results = running.into_iter().map(|thread| thread.join().unwrap());
@@ -23,9 +23,9 @@ fn at_once<T: Sync>(all: &[T], work: impl Fn(&T) -> Result<()> + Sync) -> Vec<Re
 }
 
 /// Asserts that a write fails without a quorum.
-fn is_not_written(node: &LocalNode, name: &str) {
+fn assert_write_fails(node: &LocalNode, name: &str) {
     let body = config(name, "x").to_string();
-    let api = node.api().within(BOUNDED);
+    let api = node.api().within(RESPONSE_TIMEOUT);
     let reply = api.send(
         "POST",
         "/configs/create",
@@ -47,30 +47,30 @@ fn is_not_written(node: &LocalNode, name: &str) {
 fn without_a_quorum_reads_and_writes_fail_in_bounded_time() {
     let local = cluster(3, 4).unwrap();
     create_config(&local[0].api(), "before", "x").unwrap();
-    let led = leader(&local).unwrap();
-    let survivor = (led + 1) % 3;
-    let gone = [led, (led + 2) % 3];
-    for place in gone {
-        local[place].kill().unwrap();
+    let leader_index = leader(&local).unwrap();
+    let survivor = (leader_index + 1) % 3;
+    let gone = [leader_index, (leader_index + 2) % 3];
+    for index in gone {
+        local[index].kill().unwrap();
     }
     let node = &local[survivor];
-    let says = [
+    let phrases = [
         "does not have a leader",
         "too few managers are online",
         "2 of 3",
     ];
     let requests = [
-        request("GET", "/nodes", json!(null), 503, &says),
-        request("GET", "/services", json!(null), 503, &says),
-        request("GET", "/configs", json!(null), 503, &says),
-        request("GET", "/tasks", json!(null), 503, &says),
-        request("GET", "/swarm", json!(null), 503, &says),
-        request("DELETE", "/configs/before", json!(null), 503, &says),
+        request("GET", "/nodes", json!(null), 503, &phrases),
+        request("GET", "/services", json!(null), 503, &phrases),
+        request("GET", "/configs", json!(null), 503, &phrases),
+        request("GET", "/tasks", json!(null), 503, &phrases),
+        request("GET", "/swarm", json!(null), 503, &phrases),
+        request("DELETE", "/configs/before", json!(null), 503, &phrases),
     ];
     // Send all requests concurrently, right after the loss.
     thread::scope(|scope| {
-        scope.spawn(|| is_not_written(node, "lost"));
-        verify_all(at_once(&requests, |request| request.verify(node))).unwrap();
+        scope.spawn(|| assert_write_fails(node, "lost"));
+        verify_all(run_concurrently(&requests, |request| request.verify(node))).unwrap();
     });
     // At this point the manager knows who is missing, and that requests have no effect.
     let late = [
@@ -107,16 +107,16 @@ fn without_a_quorum_reads_and_writes_fail_in_bounded_time() {
         "config ls",
         "service create -d web:1",
     ]
-    .map(|words| command(words, 6, &says));
-    verify_all(at_once(&commands, |command| command.verify(node))).unwrap();
+    .map(|words| command(words, 6, &phrases));
+    verify_all(run_concurrently(&commands, |command| command.verify(node))).unwrap();
 
     // Requests that need no quorum still work.
-    let api = node.api().within(BOUNDED);
+    let api = node.api().within(RESPONSE_TIMEOUT);
     assert_eq!(api.send("GET", "/_ping", "", b"").unwrap().text(), "OK");
-    let swarm = standing(node).unwrap();
+    let swarm = swarm_info(node).unwrap();
     assert_eq!(text(&swarm, "/LocalNodeState"), "active");
     assert_eq!(
-        text(&standing(&local[3]).unwrap(), "/LocalNodeState"),
+        text(&swarm_info(&local[3]).unwrap(), "/LocalNodeState"),
         "active"
     );
     let report = api.get("/swarmr/v1/status").unwrap();
@@ -130,7 +130,7 @@ fn without_a_quorum_reads_and_writes_fail_in_bounded_time() {
     assert!(screen.stdout.contains("quorum"), "{screen}");
 
     local[gone[0]].start().unwrap();
-    create_config_soon(node, "after").unwrap();
+    create_config_with_retry(node, "after").unwrap();
     let names = config_names(node).unwrap();
     assert!(
         names.contains("before") && names.contains("after"),
@@ -143,18 +143,18 @@ fn without_a_quorum_reads_and_writes_fail_in_bounded_time() {
 #[test]
 fn many_writers_without_a_quorum_are_all_answered() {
     let local = cluster(3, 3).unwrap();
-    let led = leader(&local).unwrap();
-    for place in (0..3).filter(|place| *place != led) {
-        local[place].kill().unwrap();
+    let leader_index = leader(&local).unwrap();
+    for index in (0..3).filter(|index| *index != leader_index) {
+        local[index].kill().unwrap();
     }
-    let node = &local[led];
+    let node = &local[leader_index];
     thread::scope(|scope| {
         for writer in 0..16 {
-            scope.spawn(move || is_not_written(node, &format!("w{writer}")));
+            scope.spawn(move || assert_write_fails(node, &format!("w{writer}")));
         }
     });
-    for place in (0..3).filter(|place| *place != led) {
-        local[place].start().unwrap();
+    for index in (0..3).filter(|index| *index != leader_index) {
+        local[index].start().unwrap();
     }
-    create_config_soon(node, "again").unwrap();
+    create_config_with_retry(node, "again").unwrap();
 }

@@ -7,7 +7,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use super::look::{BOUNDED, cluster, config, create_config, list, text};
+use super::look::{RESPONSE_TIMEOUT, cluster, config, create_config, list, text};
 
 const WRITES: usize = 60;
 
@@ -17,9 +17,9 @@ fn write_through_one_manager_is_visible_through_all() {
     for number in 0..WRITES {
         let writer = number % 3;
         let name = format!("c{number}");
-        let id = create_config(&local[writer].api().within(BOUNDED), &name, "x").unwrap();
+        let id = create_config(&local[writer].api().within(RESPONSE_TIMEOUT), &name, "x").unwrap();
         for reader in 0..3 {
-            let api = local[reader].api().within(BOUNDED);
+            let api = local[reader].api().within(RESPONSE_TIMEOUT);
             let read = api.get(&format!("/configs/{id}")).unwrap();
             assert_eq!(text(&read, "/Spec/Name"), name);
             assert_eq!(list(&api, "/configs").unwrap().len(), number + 1);
@@ -28,7 +28,7 @@ fn write_through_one_manager_is_visible_through_all() {
 }
 
 #[test]
-fn readers_beside_writers_never_go_back_in_time() {
+fn reads_are_monotonic_during_concurrent_writes() {
     let local = cluster(3, 3).unwrap();
     // The number of acknowledged configs. One writer creates them in order.
     let acknowledged = AtomicUsize::new(0);
@@ -37,7 +37,7 @@ fn readers_beside_writers_never_go_back_in_time() {
             let local = &local;
             let acknowledged = &acknowledged;
             scope.spawn(move || {
-                let api = local[reader].api().within(BOUNDED);
+                let api = local[reader].api().within(RESPONSE_TIMEOUT);
                 let mut seen = 0;
                 while seen < WRITES {
                     let least = acknowledged.load(Ordering::SeqCst).max(seen);
@@ -51,7 +51,7 @@ fn readers_beside_writers_never_go_back_in_time() {
         }
         for number in 0..WRITES {
             create_config(
-                &local[number % 3].api().within(BOUNDED),
+                &local[number % 3].api().within(RESPONSE_TIMEOUT),
                 &format!("c{number}"),
                 "x",
             )
@@ -74,11 +74,11 @@ fn of_two_updates_that_read_the_same_version_one_wins() {
             .pointer("/Version/Index")
             .and_then(Value::as_u64)
             .unwrap();
-        let update = |place: usize| {
+        let update = |index: usize| {
             let mut spec = config("contested", "x");
-            spec["Labels"] = json!({"by": place.to_string(), "round": round.to_string()});
+            spec["Labels"] = json!({"by": index.to_string(), "round": round.to_string()});
             let path = format!("/configs/{id}/update?version={version}");
-            let api = local[place].api().within(BOUNDED);
+            let api = local[index].api().within(RESPONSE_TIMEOUT);
             api.send(
                 "POST",
                 &path,
@@ -89,7 +89,7 @@ fn of_two_updates_that_read_the_same_version_one_wins() {
             .status
         };
         let statuses: Vec<u16> = thread::scope(|scope| {
-            let running = [0, 1, 2].map(|place| scope.spawn(move || update(place)));
+            let running = [0, 1, 2].map(|index| scope.spawn(move || update(index)));
             running.map(|thread| thread.join().unwrap()).into()
         });
         let winner = statuses.iter().position(|status| *status == 200);

@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 use testhosts::{LocalNode, Output};
 
-use super::look::{BOUNDED, text};
+use super::look::{RESPONSE_TIMEOUT, text};
 
 /// A command line that must be refused.
 #[derive(Debug, Clone)]
@@ -13,7 +13,7 @@ pub(crate) struct BadCommand<'a> {
     pub(crate) words: Vec<&'a str>,
     pub(crate) code: i32,
     /// What standard error must mention.
-    pub(crate) says: &'a [&'a str],
+    pub(crate) phrases: &'a [&'a str],
 }
 
 /// A request that must be refused.
@@ -24,7 +24,7 @@ pub(crate) struct BadRequest<'a> {
     pub(crate) body: Value,
     pub(crate) status: u16,
     /// What the message must mention.
-    pub(crate) says: &'a [&'a str],
+    pub(crate) phrases: &'a [&'a str],
 }
 
 /// A mistake that can be made on the command line, through the API, or both.
@@ -36,14 +36,22 @@ pub(crate) struct Mistake<'a> {
 }
 
 /// `words` are separated by single spaces.
-pub(crate) fn command<'a>(words: &'a str, code: i32, says: &'a [&'a str]) -> BadCommand<'a> {
-    command_of(&words.split(' ').collect::<Vec<_>>(), code, says)
+pub(crate) fn command<'a>(words: &'a str, code: i32, phrases: &'a [&'a str]) -> BadCommand<'a> {
+    command_of(&words.split(' ').collect::<Vec<_>>(), code, phrases)
 }
 
 /// Like `command`, for arguments that may contain spaces or be empty.
-pub(crate) fn command_of<'a>(words: &[&'a str], code: i32, says: &'a [&'a str]) -> BadCommand<'a> {
+pub(crate) fn command_of<'a>(
+    words: &[&'a str],
+    code: i32,
+    phrases: &'a [&'a str],
+) -> BadCommand<'a> {
     let words = words.to_vec();
-    BadCommand { words, code, says }
+    BadCommand {
+        words,
+        code,
+        phrases,
+    }
 }
 
 pub(crate) fn mistake<'a>(
@@ -71,21 +79,21 @@ pub(crate) fn request<'a>(
     path: impl Into<String>,
     body: Value,
     status: u16,
-    says: &'a [&'a str],
+    phrases: &'a [&'a str],
 ) -> BadRequest<'a> {
     BadRequest {
         method,
         path: path.into(),
         body,
         status,
-        says,
+        phrases,
     }
 }
 
 impl BadCommand<'_> {
     pub(crate) fn verify(&self, node: &LocalNode) -> Result<()> {
         let output = node.swarmr(&self.words)?;
-        refused(&output, self.code, self.says)
+        refused(&output, self.code, self.phrases)
     }
 }
 
@@ -97,7 +105,7 @@ impl BadRequest<'_> {
             Value::String(raw) => raw.clone(),
             json => json.to_string(),
         };
-        let api = node.api().within(BOUNDED);
+        let api = node.api().within(RESPONSE_TIMEOUT);
         let reply = api.send(self.method, &self.path, "application/json", body.as_bytes())?;
         let what = format!("{} {} {body:.300}", self.method, self.path);
         let output = reply.text();
@@ -109,13 +117,13 @@ impl BadRequest<'_> {
         );
         let json: Value = serde_json::from_slice(&reply.body)?;
         let message = text(&json, "/message");
-        mentions(&what, &message, self.says)
+        mentions(&what, &message, self.phrases)
     }
 }
 
-/// Checks that a command exited with `code`, printed no data, and mentioned `says` on standard
+/// Checks that a command exited with `code`, printed no data, and mentioned `phrases` on standard
 /// error.
-pub(crate) fn refused(output: &Output, code: i32, says: &[&str]) -> Result<()> {
+pub(crate) fn refused(output: &Output, code: i32, phrases: &[&str]) -> Result<()> {
     ensure!(
         output.code == Some(code),
         "expected exit code {code}: {output}"
@@ -126,7 +134,7 @@ pub(crate) fn refused(output: &Output, code: i32, says: &[&str]) -> Result<()> {
         "diagnostics belong on standard error: {output}"
     );
     ensure!(!output.stderr.contains("panicked"), "{output}");
-    mentions(&output.command, &output.stderr, says)
+    mentions(&output.command, &output.stderr, phrases)
 }
 
 /// Collects all results and reports every failure.
@@ -142,9 +150,9 @@ pub(crate) fn verify_all(verdicts: impl IntoIterator<Item = Result<()>>) -> Resu
     Ok(())
 }
 
-fn mentions(what: &str, message: &str, says: &[&str]) -> Result<()> {
+fn mentions(what: &str, message: &str, phrases: &[&str]) -> Result<()> {
     let lower = message.to_lowercase();
-    let missing: Vec<&&str> = says
+    let missing: Vec<&&str> = phrases
         .iter()
         .filter(|word| !lower.contains(&word.to_lowercase()))
         .collect();

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use testhosts::{LocalNode, eventually};
 
-use super::look::{SOON, cluster, run};
+use super::look::{WAIT_LIMIT, cluster, run};
 
 /// Creates a service with a private image and waits until it runs. The fake engine requires the
 /// password `WORD` for images named `private-WORD`.
@@ -22,7 +22,7 @@ fn pulls(node: &LocalNode, name: &str, password: &str) -> Result<()> {
 }
 
 fn runs(node: &LocalNode, name: &str) -> Result<()> {
-    eventually(&format!("{name} runs"), SOON, || {
+    eventually(&format!("{name} runs"), WAIT_LIMIT, || {
         let listed = run(
             node,
             &format!("service ps --format {{{{.CurrentState}}}} {name}"),

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, Output, eventually};
 
-use super::look::{SOON, cluster, image, run, running, tasks, text};
+use super::look::{WAIT_LIMIT, cluster, image, run, running, tasks, text};
 use crate::api::docker_clients;
 
 fn write(node: &LocalNode, services: &Value) -> Result<String> {
@@ -69,7 +69,7 @@ fn a_migration_that_fails_late_fails_the_deployment_and_runs_again_with_the_next
             "{failed}"
         );
         assert!(!failed.stderr.contains("nothing to change"), "{failed}");
-        eventually("the dependant's update has failed", SOON, || {
+        eventually("the dependant's update has failed", WAIT_LIMIT, || {
             let message = text(
                 &node.api().get("/services/shop_app")?,
                 "/UpdateStatus/Message",

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::eventually;
 
-use super::look::{SOON, daemons};
+use super::look::{WAIT_LIMIT, daemons};
 
 /// Runs `swarmr` against `address` with the client certificate in `folder`.
 fn as_remote_client(folder: &str, address: &str, words: &[&str]) -> Result<String> {
@@ -65,7 +65,7 @@ fn every_manager_lets_a_client_in_and_locks_it_out() {
 
     let managers = [format!("127.0.0.1:{port}"), own];
     for address in &managers {
-        eventually("a manager answers", SOON, || {
+        eventually("a manager answers", WAIT_LIMIT, || {
             as_remote_client(folder, address, &["node", "ls"])
         })
         .with_context(|| local.logs())
@@ -90,7 +90,7 @@ fn every_manager_lets_a_client_in_and_locks_it_out() {
         .unwrap()
         .ok()
         .unwrap();
-    eventually("the port is closed", SOON, || {
+    eventually("the port is closed", WAIT_LIMIT, || {
         let open = std::net::TcpStream::connect(managers[0].as_str());
         let is_refused =
             matches!(&open, Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused);

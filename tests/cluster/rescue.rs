@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use testhosts::{LocalNode, Output, eventually};
 
 use super::look::{
-    SOON, cluster, config_names, converged, create_config, create_config_soon, id, leader, run,
-    settled, text,
+    WAIT_LIMIT, cluster, config_names, converged, create_config, create_config_with_retry, id,
+    leader, run, settled, text,
 };
 use super::refusal::command;
 
@@ -33,11 +33,11 @@ fn one_manager_recovers_alone_and_the_others_rejoin() {
     create_config(&survivor.api(), "before", "x").unwrap();
     let with_quorum = command("recover --yes", 5, &["have a quorum", "node demote"]);
     with_quorum.verify(survivor).unwrap();
-    for place in [1, 2] {
-        local[place].kill().unwrap();
+    for index in [1, 2] {
+        local[index].kill().unwrap();
     }
     let without = ["would continue without", "127.0.0.1", "recover --yes"];
-    eventually("the lost quorum is reported", SOON, || {
+    eventually("the lost quorum is reported", WAIT_LIMIT, || {
         command("recover", 6, &without).verify(survivor)
     })
     .unwrap();
@@ -65,11 +65,11 @@ fn one_manager_recovers_alone_and_the_others_rejoin() {
     // The recovered cluster survives a restart.
     survivor.kill().unwrap();
     survivor.start().unwrap();
-    create_config_soon(survivor, "restarted").unwrap();
+    create_config_with_retry(survivor, "restarted").unwrap();
 
     // The other two managers form a majority of the old group.
-    for place in [1, 2] {
-        local[place].start().unwrap();
+    for index in [1, 2] {
+        local[index].start().unwrap();
     }
     let managers: Vec<&LocalNode> = local.iter().take(3).collect();
     settled(&managers, 4).unwrap();
@@ -79,7 +79,7 @@ fn one_manager_recovers_alone_and_the_others_rejoin() {
     }
     converged(&local[1], "web", 8).unwrap();
     survivor.kill().unwrap();
-    create_config_soon(&local[1], "without-it").unwrap();
+    create_config_with_retry(&local[1], "without-it").unwrap();
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_forced_new_cluster_applies_its_options_or_refuses_them() {
 }
 
 #[test]
-fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
+fn backup_restores_a_cluster_whose_only_manager_lost_its_disk() {
     let local = cluster(1, 2).unwrap();
     let manager = &local[0];
     let worker = &local[1];
@@ -146,11 +146,11 @@ fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
     let again = format!("backup create --key-file {key} {file}");
     command(&again, 1, &["exists"]).verify(manager).unwrap();
     let wrong = format!("backup verify --key-file {other} {file}");
-    let says = ["wrong backup key"];
-    command(&wrong, 1, &says).verify(manager).unwrap();
+    let phrases = ["wrong backup key"];
+    command(&wrong, 1, &phrases).verify(manager).unwrap();
     let restore = format!("restore --key-file {key} {file}");
-    let says = ["part of a cluster", "leave --force"];
-    command(&restore, 4, &says).verify(manager).unwrap();
+    let phrases = ["part of a cluster", "leave --force"];
+    command(&restore, 4, &phrases).verify(manager).unwrap();
     create_config(&manager.api(), "later", "x").unwrap();
 
     manager.kill().unwrap();
@@ -221,24 +221,24 @@ fn a_running_daemon_that_lost_its_state_directory_restores_a_backup() {
 }
 
 #[test]
-fn leadership_goes_to_whom_it_is_given() {
+fn leadership_is_transferred_to_the_requested_manager() {
     let local = cluster(3, 4).unwrap();
-    let led = leader(&local).unwrap();
-    for place in [(led + 1) % 3, (led + 2) % 3, led] {
-        let asked = &local[(led + 1) % 3];
-        let wanted = id(&local[place]).unwrap();
-        run(asked, &format!("node lead {wanted}"));
-        eventually("it leads", SOON, || {
+    let leader_index = leader(&local).unwrap();
+    for index in [(leader_index + 1) % 3, (leader_index + 2) % 3, leader_index] {
+        let asked = &local[(leader_index + 1) % 3];
+        let expected = id(&local[index]).unwrap();
+        run(asked, &format!("node lead {expected}"));
+        eventually("it leads", WAIT_LIMIT, || {
             let now = leader(&local)?;
-            ensure!(now == place, "{now} leads");
+            ensure!(now == index, "{now} leads");
             Ok(())
         })
         .unwrap();
     }
     let worker = id(&local[3]).unwrap();
     let refused = format!("node lead {worker}");
-    let says = ["is not a manager", "promote"];
-    command(&refused, 1, &says).verify(&local[0]).unwrap();
+    let phrases = ["is not a manager", "promote"];
+    command(&refused, 1, &phrases).verify(&local[0]).unwrap();
     let status = local[0].api().get("/swarmr/v1/status").unwrap();
     assert_eq!(status.get("has_quorum"), Some(&json!(true)), "{status}");
 }

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, eventually};
 
 use super::look::{
-    SOON, cluster, config_names, containers, converged, create_config, ever_created, id, node_seen,
-    run, settled, standing, text,
+    WAIT_LIMIT, cluster, config_names, containers, containers_created_total, converged,
+    create_config, id, inspect_node, run, settled, swarm_info, text,
 };
 
 /// Returns the state that must survive a restart: IDs, specs, and tasks with their containers.
@@ -58,7 +58,7 @@ fn kill_and_start_all(local: &Local) {
 }
 
 #[test]
-fn a_cluster_whose_daemons_all_die_comes_back_as_it_was() {
+fn full_cluster_restart_preserves_state() {
     let local = cluster(3, 4).unwrap();
     let managers = [&local[0], &local[1], &local[2]];
     run(
@@ -80,7 +80,12 @@ fn a_cluster_whose_daemons_all_die_comes_back_as_it_was() {
     let held = || -> Vec<_> {
         local
             .iter()
-            .map(|node| (containers(node).unwrap(), ever_created(node).unwrap()))
+            .map(|node| {
+                (
+                    containers(node).unwrap(),
+                    containers_created_total(node).unwrap(),
+                )
+            })
             .collect()
     };
     let engines = held();
@@ -110,12 +115,15 @@ fn a_cluster_whose_daemons_all_die_comes_back_as_it_was() {
         .filter(|task| previous.contains_key(&text(task, "/ID")))
         .count();
     assert_eq!(kept, 6);
-    let made: u64 = local.iter().map(|node| ever_created(node).unwrap()).sum();
-    assert_eq!(made, 12, "6 and 4 before, 2 now");
+    let created: u64 = local
+        .iter()
+        .map(|node| containers_created_total(node).unwrap())
+        .sum();
+    assert_eq!(created, 12, "6 and 4 before, 2 now");
 }
 
 #[test]
-fn a_single_manager_comes_back_alone() {
+fn single_manager_recovers_after_restart() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     run(node, "service create -d --name web --replicas 2 web:1");
@@ -125,11 +133,11 @@ fn a_single_manager_comes_back_alone() {
         settled(&[node], 1).unwrap();
         assert_eq!(identity(node, &[("web", 2)]), before);
     }
-    assert_eq!(ever_created(node).unwrap(), 2);
+    assert_eq!(containers_created_total(node).unwrap(), 2);
 }
 
 #[test]
-fn a_worker_that_restarts_while_no_manager_answers_keeps_what_it_runs() {
+fn worker_restarted_without_managers_keeps_its_containers() {
     let local = cluster(1, 2).unwrap();
     let manager = &local[0];
     let worker = &local[1];
@@ -143,7 +151,7 @@ fn a_worker_that_restarts_while_no_manager_answers_keeps_what_it_runs() {
     worker.kill().unwrap();
     worker.start().unwrap();
     assert_eq!(
-        text(&standing(worker).unwrap(), "/LocalNodeState"),
+        text(&swarm_info(worker).unwrap(), "/LocalNodeState"),
         "active"
     );
     assert_eq!(containers(worker).unwrap(), engine);
@@ -161,7 +169,7 @@ fn node_timeout_follows_the_dispatcher_heartbeat() {
         id
     };
     let is = |manager: &LocalNode, node: &str, state: &str| {
-        let seen = text(&node_seen(manager, node)?, "/Status/State");
+        let seen = text(&inspect_node(manager, node)?, "/Status/State");
         ensure!(seen == state, "it is {seen}");
         Ok(())
     };
@@ -172,11 +180,14 @@ fn node_timeout_follows_the_dispatcher_heartbeat() {
     // Use the other cluster as a clock: it declares two nodes down in sequence meanwhile.
     for worker in usual.iter().skip(1) {
         let lost = kill(worker);
-        eventually("it is down", SOON, || is(&usual[0], &lost, "down")).unwrap();
+        eventually("it is down", WAIT_LIMIT, || is(&usual[0], &lost, "down")).unwrap();
     }
     is(&patient[0], &silent, "ready").unwrap();
     run(&patient[0], "update --dispatcher-heartbeat 5s");
-    eventually("it is down", SOON, || is(&patient[0], &silent, "down")).unwrap();
+    eventually("it is down", WAIT_LIMIT, || {
+        is(&patient[0], &silent, "down")
+    })
+    .unwrap();
 }
 
 #[test]
@@ -217,7 +228,7 @@ fn uncreatable_state_directory_fails_with_advice() {
     let local = super::look::daemons(1).unwrap();
     // Not even root can create directories there.
     let words = "daemon --engine fake --state-dir /sys/swarmr --socket /nonexistent-folder/x.sock";
-    let says = ["/sys/swarmr", "run swarmr as root", "--state-dir"];
-    let refused = super::refusal::command(words, 1, &says);
+    let phrases = ["/sys/swarmr", "run swarmr as root", "--state-dir"];
+    let refused = super::refusal::command(words, 1, &phrases);
     refused.verify(&local[0]).unwrap();
 }

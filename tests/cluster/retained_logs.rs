@@ -4,11 +4,11 @@
 use anyhow::{Result, ensure};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{SOON, cluster, converged, id, node_seen, run};
+use super::look::{WAIT_LIMIT, cluster, converged, id, inspect_node, run};
 
 fn wait_for_lines(node: &LocalNode, command: &str, expected: &[&str]) -> Result<()> {
     let words: Vec<&str> = command.split(' ').collect();
-    eventually(command, SOON, || {
+    eventually(command, WAIT_LIMIT, || {
         let output = node.swarmr(&words)?;
         let lines: Vec<&str> = output.stdout.lines().collect();
         ensure!(output.succeeded() && lines == expected, "{output}");
@@ -72,8 +72,8 @@ fn the_logs_of_a_removed_service_are_read_in_order_across_nodes() -> Result<()> 
     manager.start()?;
     wait_for_lines(manager, "logs --raw shop_web", &[first, second])?;
     local[1].kill()?;
-    eventually("the worker is down", SOON, || {
-        ensure!(node_seen(manager, &worker)?["Status"]["State"] == "down");
+    eventually("the worker is down", WAIT_LIMIT, || {
+        ensure!(inspect_node(manager, &worker)?["Status"]["State"] == "down");
         Ok(())
     })?;
     let partial = manager.swarmr(&["logs", "--raw", "shop_web"])?;

@@ -23,12 +23,13 @@ use swarmr_net::quic::{ConnectionLost, RefusalCode};
 use testhosts::{LocalNode, eventually};
 
 use super::look::{
-    SOON, agreed, cluster, config, converged, id, leader, node_seen, others, run, text,
+    WAIT_LIMIT, cluster, config, converged, id, inspect_node, leader, others, replicated_state,
+    run, text,
 };
-use super::visitor::{Visitor, identity, is_turned_away};
+use super::visitor::{PeerClient, identity, is_connection_refused};
 
 /// Nearly the largest message that the leader accepts from an agent. `limits` tests larger ones.
-const MUCH: usize = swarmr::message::AGENT_FRAME_BYTES_MAX - (64 << 10);
+const LARGE_MESSAGE_BYTES: usize = swarmr::message::AGENT_FRAME_BYTES_MAX - (64 << 10);
 
 /// Returns all protocols between nodes.
 pub(super) fn protocols() -> BTreeSet<&'static str> {
@@ -36,18 +37,18 @@ pub(super) fn protocols() -> BTreeSet<&'static str> {
 }
 
 /// An attacker that holds a node's current certificate.
-struct Thief {
-    visitor: Visitor,
+struct Attacker {
+    visitor: PeerClient,
     identity: NodeIdentity,
     node: NodeId,
     victim: NodeId,
 }
 
-impl Thief {
+impl Attacker {
     fn of(node: &LocalNode, victim: &LocalNode) -> Result<Self> {
         let identity = identity(node)?;
         Ok(Self {
-            visitor: Visitor::disguised_as(node)?,
+            visitor: PeerClient::with_identity_of(node)?,
             node: identity.node_id().parse()?,
             identity,
             victim: id(victim)?.parse()?,
@@ -55,9 +56,9 @@ impl Thief {
     }
 
     /// Returns whether `to` permits the request.
-    fn may(&self, to: &LocalNode, request: Request) -> Result<bool> {
+    fn is_permitted(&self, to: &LocalNode, request: Request) -> Result<bool> {
         let connection = match self.visitor.open(to, request.rule().protocol) {
-            Err(error) if is_turned_away(&error) => return Ok(false),
+            Err(error) if is_connection_refused(&error) => return Ok(false),
             // The connection was authorized, but the node does not provide the service: it has no
             // manager or no images.
             Err(error) if format!("{error:#}").contains("closed by the peer: this node") => {
@@ -68,23 +69,27 @@ impl Thief {
         let Some(ask) = self.call(request)? else {
             return Ok(true);
         };
-        let answer = self.visitor.question(&connection, &codec::encode(&ask)?)?;
+        let response = self.visitor.question(&connection, &codec::encode(&ask)?)?;
         let refusal = NotPermitted {
             node: self.node,
             needs: request.rule().least,
         };
-        let answer = codec::decode::<ControlResponse>(&answer)?;
-        Ok(!matches!(answer, ControlResponse::Refused(why) if why == refusal.to_string()))
+        let response = codec::decode::<ControlResponse>(&response)?;
+        Ok(!matches!(response, ControlResponse::Refused(why) if why == refusal.to_string()))
     }
 
     /// Checks every request against every node in `by`, except `Leave`, which would remove the
     /// attacker's node.
-    fn is_taken_for(&self, rank: Rank, by: &[&LocalNode]) -> Result<()> {
+    fn check_rank(&self, rank: Rank, by: &[&LocalNode]) -> Result<()> {
         for rule in TABLE.iter().filter(|it| it.request != Request::Leave) {
             for to in by {
                 let what = || format!("{:?} of {}", rule.request, to.name());
-                let may = self.may(to, rule.request).with_context(what)?;
-                ensure!(may == (rank >= rule.least), "{}: {may}", what());
+                let is_permitted = self.is_permitted(to, rule.request).with_context(what)?;
+                ensure!(
+                    is_permitted == (rank >= rule.least),
+                    "{}: {is_permitted}",
+                    what()
+                );
             }
         }
         Ok(())
@@ -205,7 +210,7 @@ impl Thief {
 
     /// Returns forged agent messages: a claim to the victim's address, failure reports for the
     /// victim's tasks, and oversized messages that could block other nodes' reports.
-    fn lies(&self, victim: &LocalNode, tasks: &[Value]) -> Result<Vec<ToManager>> {
+    fn forged_messages(&self, victim: &LocalNode, tasks: &[Value]) -> Result<Vec<ToManager>> {
         let failed = |node, task, err| TaskReport {
             node,
             task,
@@ -221,7 +226,7 @@ impl Thief {
             reports.push(failed(self.node, task, String::new()));
             reports.push(failed(self.victim, task, String::new()));
         }
-        let much = "x".repeat(MUCH);
+        let much = "x".repeat(LARGE_MESSAGE_BYTES);
         reports.push(failed(self.node, TaskId::from_bits(1), much.clone()));
         Ok(vec![
             ToManager::Hello {
@@ -261,21 +266,25 @@ fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
         ),
     );
     let tasks = converged(manager, "web", 2).unwrap();
-    let before = agreed(manager).unwrap();
+    let before = replicated_state(manager).unwrap();
 
-    let thief = Thief::of(stolen, victim).unwrap();
+    let attacker = Attacker::of(stolen, victim).unwrap();
     stolen.kill().unwrap();
-    let everybody: Vec<&LocalNode> = local.iter().take(4).collect();
-    thief.is_taken_for(Rank::Member, &everybody).unwrap();
-    gets_nothing_of_others(&thief, &local[leader(&local).unwrap()]);
+    let all_nodes: Vec<&LocalNode> = local.iter().take(4).collect();
+    attacker.check_rank(Rank::Member, &all_nodes).unwrap();
+    assert_confined_to_own_node(&attacker, &local[leader(&local).unwrap()]);
 
-    let lies = thief.lies(victim, &tasks).unwrap();
+    let forged_messages = attacker.forged_messages(victim, &tasks).unwrap();
     // On a busy host this may take so long that the leader changes.
-    let lie = || thief.visitor.report(&local[leader(&local)?], &lies);
-    let heard = eventually("a leader has received the false reports", SOON, lie).unwrap();
+    let lie = || {
+        attacker
+            .visitor
+            .report(&local[leader(&local)?], &forged_messages)
+    };
+    let received = eventually("a leader has received the false reports", WAIT_LIMIT, lie).unwrap();
     let canary = b"canary-in-a-";
     let is_told = |frame: &[u8]| frame.windows(canary.len()).any(|part| part == canary);
-    assert!(!heard.iter().any(|frame| is_told(frame)));
+    assert!(!received.iter().any(|frame| is_told(frame)));
 
     // Other nodes' task reports and heartbeats are still processed.
     run(
@@ -285,16 +294,16 @@ fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
     converged(manager, "later", 2).unwrap();
     assert_eq!(ids(&converged(manager, "web", 2).unwrap()), ids(&tasks));
     run(manager, "service rm later");
-    assert_eq!(agreed(manager).unwrap(), before);
-    assert!(everybody.iter().all(|node| node.is_running()));
+    assert_eq!(replicated_state(manager).unwrap(), before);
+    assert!(all_nodes.iter().all(|node| node.is_running()));
 
     // It is allowed to make its own node leave.
     let leading = &local[leader(&local).unwrap()];
-    assert!(thief.may(leading, Request::Leave).unwrap());
+    assert!(attacker.is_permitted(leading, Request::Leave).unwrap());
     victim.kill().unwrap();
-    for (node, message) in [(thief.node, "the node left"), (thief.victim, "")] {
-        eventually("both are down", SOON, || {
-            let seen = node_seen(manager, &node.to_string())?;
+    for (node, message) in [(attacker.node, "the node left"), (attacker.victim, "")] {
+        eventually("both are down", WAIT_LIMIT, || {
+            let seen = inspect_node(manager, &node.to_string())?;
             ensure!(text(&seen, "/Status/State") == "down", "{seen}");
             ensure!(text(&seen, "/Status/Message").contains(message), "{seen}");
             Ok(())
@@ -304,17 +313,17 @@ fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
 }
 
 /// Checks that permitted requests affect only the attacker's own node, whatever they claim.
-fn gets_nothing_of_others(thief: &Thief, leading: &LocalNode) {
+fn assert_confined_to_own_node(attacker: &Attacker, leading: &LocalNode) {
     let ask = |ask: &ControlRequest| {
-        let connection = thief.visitor.connect(leading).unwrap();
+        let connection = attacker.visitor.connect(leading).unwrap();
         let question = codec::encode(ask).unwrap();
-        let answer = thief.visitor.question(&connection, &question).unwrap();
-        codec::decode::<ControlResponse>(&answer).unwrap()
+        let response = attacker.visitor.question(&connection, &question).unwrap();
+        codec::decode::<ControlResponse>(&response).unwrap()
     };
     let first = ask(&ControlRequest::IsMember { raft_id: 1 });
     assert!(matches!(first, ControlResponse::Member(false)), "{first:?}");
 
-    let key = thief.identity.key().clone();
+    let key = attacker.identity.key().clone();
     let csr_pem = key.csr().unwrap();
     let renewed = ask(&ControlRequest::Renew {
         csr_pem: csr_pem.clone(),
@@ -328,57 +337,65 @@ fn gets_nothing_of_others(thief: &Thief, leading: &LocalNode) {
         panic!("{renewed:?}");
     };
     let renewed = NodeIdentity::from_pem(&chain_pem, key, &roots_pem).unwrap();
-    assert_eq!(renewed.node_id(), thief.identity.node_id());
+    assert_eq!(renewed.node_id(), attacker.identity.node_id());
     assert_eq!(renewed.role(), Role::Worker);
 
     let as_another = ReturnRequest {
-        node: thief.victim,
+        node: attacker.victim,
         csr_pem,
     };
-    let connection = thief.visitor.open(leading, RETURN).unwrap();
+    let connection = attacker.visitor.open(leading, RETURN).unwrap();
     let question = codec::encode(&as_another).unwrap();
-    let answer = thief.visitor.question(&connection, &question).unwrap();
-    let answer = codec::decode::<ReturnReply>(&answer).unwrap();
-    assert!(matches!(answer, ReturnReply::Refused(_)), "{answer:?}");
+    let response = attacker.visitor.question(&connection, &question).unwrap();
+    let response = codec::decode::<ReturnReply>(&response).unwrap();
+    assert!(matches!(response, ReturnReply::Refused(_)), "{response:?}");
 }
 
 #[test]
 fn demoted_manager_credentials_grant_only_worker_rights() {
     let local = cluster(3, 4).unwrap();
-    let place = (leader(&local).unwrap() + 1) % 3;
-    let demoted = &local[place];
+    let index = (leader(&local).unwrap() + 1) % 3;
+    let demoted = &local[index];
     let worker = &local[3];
-    let rest = others(&local, place);
-    let thief = Thief::of(demoted, worker).unwrap();
-    let everybody = [rest[0], rest[1], worker];
-    let engines = everybody.map(|to| {
-        let open = || thief.visitor.open(to, ENGINE);
-        eventually("a manager reaches the engines of all", SOON, open).unwrap()
+    let rest = others(&local, index);
+    let attacker = Attacker::of(demoted, worker).unwrap();
+    let all_nodes = [rest[0], rest[1], worker];
+    let engines = all_nodes.map(|to| {
+        let open = || attacker.visitor.open(to, ENGINE);
+        eventually("a manager reaches the engines of all", WAIT_LIMIT, open).unwrap()
     });
 
-    run(rest[0], &format!("node demote {}", thief.node));
-    for (connection, to) in engines.iter().zip(everybody) {
-        let ended = thief.visitor.ended(connection).unwrap();
+    run(rest[0], &format!("node demote {}", attacker.node));
+    for (connection, to) in engines.iter().zip(all_nodes) {
+        let ended = attacker.visitor.ended(connection).unwrap();
         let is_refused = matches!(
             &ended,
             ConnectionLost::ByPeer(refusal) if refusal.code == RefusalCode::NotAdmitted
         );
         assert!(is_refused, "{}: {ended:?}", to.name());
     }
-    eventually("it is out of the Raft group", SOON, || {
+    eventually("it is out of the Raft group", WAIT_LIMIT, || {
         for to in &rest {
-            ensure!(!thief.may(to, Request::Raft)?, "{} receives it", to.name());
+            ensure!(
+                !attacker.is_permitted(to, Request::Raft)?,
+                "{} receives it",
+                to.name()
+            );
         }
         Ok(())
     })
     .unwrap();
-    thief.is_taken_for(Rank::Member, &everybody).unwrap();
+    attacker.check_rank(Rank::Member, &all_nodes).unwrap();
 
     // The last known roles still apply without a quorum and after a restart.
     rest[1].kill().unwrap();
     worker.kill().unwrap();
     worker.start().unwrap();
-    assert!(!thief.may(worker, Request::UseContainer).unwrap());
-    let manager = Thief::of(rest[0], worker).unwrap();
-    assert!(manager.may(worker, Request::UseContainer).unwrap());
+    assert!(
+        !attacker
+            .is_permitted(worker, Request::UseContainer)
+            .unwrap()
+    );
+    let manager = Attacker::of(rest[0], worker).unwrap();
+    assert!(manager.is_permitted(worker, Request::UseContainer).unwrap());
 }

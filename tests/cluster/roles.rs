@@ -5,15 +5,15 @@ use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, eventually};
 
 use super::look::{
-    SOON, cluster, config_names, create_config, create_config_soon, id, leader, node_seen, others,
-    settled, standing, text,
+    WAIT_LIMIT, cluster, config_names, create_config, create_config_with_retry, id, inspect_node,
+    leader, others, settled, swarm_info, text,
 };
 use super::refusal::{command, refused, request};
 
 /// Waits until a daemon reports that it is, or is not, a manager.
-fn becomes(node: &LocalNode, manager: bool) {
-    eventually("the node has its role", SOON, || {
-        let swarm = standing(node)?;
+fn wait_for_role(node: &LocalNode, manager: bool) {
+    eventually("the node has its role", WAIT_LIMIT, || {
+        let swarm = swarm_info(node)?;
         ensure!(
             swarm.get("ControlAvailable") == Some(&json!(manager)),
             "{swarm}"
@@ -31,20 +31,20 @@ fn has_config(node: &LocalNode, name: &str) -> bool {
 fn a_promoted_worker_has_the_state_and_serves_it() {
     let local = cluster(1, 3).unwrap();
     create_config(&local[0].api(), "early", "x").unwrap();
-    let ids = [1, 2].map(|place| id(&local[place]).unwrap());
+    let ids = [1, 2].map(|index| id(&local[index]).unwrap());
     local[0]
         .swarmr(&["node", "promote", &ids[0], &ids[1]])
         .unwrap()
         .ok()
         .unwrap();
-    becomes(&local[1], true);
-    becomes(&local[2], true);
+    wait_for_role(&local[1], true);
+    wait_for_role(&local[2], true);
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     assert!(has_config(&local[1], "early"));
     create_config(&local[2].api(), "late", "x").unwrap();
     // Three managers tolerate the loss of any one.
     local[0].kill().unwrap();
-    create_config_soon(&local[1], "without").unwrap();
+    create_config_with_retry(&local[1], "without").unwrap();
     assert!(has_config(&local[2], "without"));
     let output = local[1]
         .swarmr(&["node", "promote", &ids[1]])
@@ -66,7 +66,7 @@ fn a_demoted_manager_is_a_worker_and_may_be_promoted_again() {
         .unwrap()
         .ok()
         .unwrap();
-    becomes(node, false);
+    wait_for_role(node, false);
     settled(&rest, 3).unwrap();
     command("node ls", 4, &["not a swarm manager"])
         .verify(node)
@@ -78,13 +78,13 @@ fn a_demoted_manager_is_a_worker_and_may_be_promoted_again() {
         .unwrap()
         .ok()
         .unwrap();
-    becomes(node, true);
+    wait_for_role(node, true);
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     assert!(has_config(node, "meanwhile"));
 }
 
 #[test]
-fn a_manager_that_was_demoted_while_it_was_away_comes_back_as_a_worker() {
+fn manager_demoted_while_down_restarts_as_a_worker() {
     let local = cluster(3, 3).unwrap();
     let away = (leader(&local).unwrap() + 1) % 3;
     let rest = others(&local, away);
@@ -97,19 +97,19 @@ fn a_manager_that_was_demoted_while_it_was_away_comes_back_as_a_worker() {
         .unwrap();
     eventually(
         "the other nodes no longer list it as a manager",
-        SOON,
+        WAIT_LIMIT,
         || {
-            let seen = node_seen(rest[0], &node_id)?;
+            let seen = inspect_node(rest[0], &node_id)?;
             ensure!(seen.get("ManagerStatus").is_none(), "{seen}");
             Ok(())
         },
     )
     .unwrap();
     local[away].start().unwrap();
-    becomes(&local[away], false);
+    wait_for_role(&local[away], false);
     settled(&rest, 3).unwrap();
     create_config(&rest[1].api(), "undisturbed", "x").unwrap();
-    eventually("a worker keeps no log", SOON, || {
+    eventually("a worker keeps no log", WAIT_LIMIT, || {
         let left = std::fs::read_dir(local[away].state_dir().join("raft"))?.count();
         ensure!(left == 0, "{left} of its files remain");
         Ok(())
@@ -120,18 +120,18 @@ fn a_manager_that_was_demoted_while_it_was_away_comes_back_as_a_worker() {
 #[test]
 fn a_demoted_leader_hands_over_first() {
     let local = cluster(3, 3).unwrap();
-    let led = leader(&local).unwrap();
-    let rest = others(&local, led);
-    let node_id = id(&local[led]).unwrap();
-    local[led]
+    let leader_index = leader(&local).unwrap();
+    let rest = others(&local, leader_index);
+    let node_id = id(&local[leader_index]).unwrap();
+    local[leader_index]
         .swarmr(&["node", "demote", "self"])
         .unwrap()
         .ok()
         .unwrap();
-    becomes(&local[led], false);
+    wait_for_role(&local[leader_index], false);
     settled(&rest, 3).unwrap();
     assert_eq!(
-        text(&node_seen(rest[0], &node_id).unwrap(), "/Spec/Role"),
+        text(&inspect_node(rest[0], &node_id).unwrap(), "/Spec/Role"),
         "worker"
     );
     create_config(&rest[0].api(), "after", "x").unwrap();
@@ -139,19 +139,19 @@ fn a_demoted_leader_hands_over_first() {
 }
 
 #[test]
-fn two_managers_become_one() {
+fn demotion_shrinks_two_managers_to_one() {
     let local = cluster(2, 2).unwrap();
-    let led = leader(&local).unwrap();
-    let other = &local[1 - led];
+    let leader_index = leader(&local).unwrap();
+    let other = &local[1 - leader_index];
     other
-        .swarmr(&["node", "demote", &id(&local[led]).unwrap()])
+        .swarmr(&["node", "demote", &id(&local[leader_index]).unwrap()])
         .unwrap()
         .ok()
         .unwrap();
-    becomes(&local[led], false);
+    wait_for_role(&local[leader_index], false);
     settled(&[other], 2).unwrap();
     // The remaining manager is a quorum by itself.
-    local[led].kill().unwrap();
+    local[leader_index].kill().unwrap();
     create_config(&other.api(), "alone", "x").unwrap();
 }
 
@@ -171,12 +171,12 @@ fn a_role_that_changes_back_at_once_settles() {
             .ok()
             .unwrap();
     }
-    becomes(&local[flipped], true);
+    wait_for_role(&local[flipped], true);
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     // It really is a voter, because writes succeed with one of the others down.
     let gone = 3 - flipped - (flipped + 1) % 3;
     local[gone].kill().unwrap();
-    create_config_soon(&local[flipped], "counted").unwrap();
+    create_config_with_retry(&local[flipped], "counted").unwrap();
 }
 
 #[test]
@@ -184,11 +184,11 @@ fn the_last_manager_cannot_be_demoted() {
     let local: Local = cluster(1, 2).unwrap();
     let manager = &local[0];
     let node_id = id(manager).unwrap();
-    let says = ["last manager", "promote"];
+    let phrases = ["last manager", "promote"];
     refused(
         &manager.swarmr(&["node", "demote", &node_id]).unwrap(),
         4,
-        &says,
+        &phrases,
     )
     .unwrap();
     refused(
@@ -196,21 +196,21 @@ fn the_last_manager_cannot_be_demoted() {
             .swarmr(&["node", "update", "--role", "worker", &node_id])
             .unwrap(),
         4,
-        &says,
+        &phrases,
     )
     .unwrap();
-    let seen = node_seen(manager, &node_id).unwrap();
+    let seen = inspect_node(manager, &node_id).unwrap();
     let version = seen
         .pointer("/Version/Index")
         .and_then(Value::as_u64)
         .unwrap();
     let body = json!({"Role": "worker", "Availability": "active"});
     let path = format!("/nodes/{node_id}/update?version={version}");
-    request("POST", path, body, 400, &says)
+    request("POST", path, body, 400, &phrases)
         .verify(manager)
         .unwrap();
     assert_eq!(
-        text(&node_seen(manager, &node_id).unwrap(), "/Spec/Role"),
+        text(&inspect_node(manager, &node_id).unwrap(), "/Spec/Role"),
         "manager"
     );
     create_config(&manager.api(), "still", "x").unwrap();
@@ -221,7 +221,7 @@ fn an_update_of_a_node_that_read_an_old_version_is_refused() {
     let local = cluster(1, 2).unwrap();
     let manager = &local[0];
     let node_id = id(&local[1]).unwrap();
-    let seen = node_seen(manager, &node_id).unwrap();
+    let seen = inspect_node(manager, &node_id).unwrap();
     let version = seen
         .pointer("/Version/Index")
         .and_then(Value::as_u64)
@@ -233,14 +233,14 @@ fn an_update_of_a_node_that_read_an_old_version_is_refused() {
         .unwrap();
     let body = json!({"Role": "worker", "Availability": "drain"});
     let path = format!("/nodes/{node_id}/update?version={version}");
-    let says = ["out of sequence", &version.to_string(), "retry"];
-    request("POST", path, body, 409, &says)
+    let phrases = ["out of sequence", &version.to_string(), "retry"];
+    request("POST", path, body, 409, &phrases)
         .verify(manager)
         .unwrap();
-    let seen = node_seen(manager, &node_id).unwrap();
+    let seen = inspect_node(manager, &node_id).unwrap();
     assert_eq!(text(&seen, "/Spec/Availability"), "active");
     assert_eq!(text(&seen, "/Spec/Labels/zone"), "a");
-    let says = ["no-such", "label"];
+    let phrases = ["no-such", "label"];
     let words = ["node", "update", "--label-rm", "no-such", &node_id];
-    refused(&manager.swarmr(&words).unwrap(), 3, &says).unwrap();
+    refused(&manager.swarmr(&words).unwrap(), 3, &phrases).unwrap();
 }

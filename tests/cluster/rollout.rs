@@ -8,12 +8,14 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 use testhosts::{LocalNode, eventually};
 
-use super::look::{BOUNDED, SOON, brief, cluster, converged, image, run, running, tasks, text};
+use super::look::{
+    RESPONSE_TIMEOUT, WAIT_LIMIT, brief, cluster, converged, image, run, running, tasks, text,
+};
 
 /// Waits until the rollout of `web` is in this state.
 fn rollout_is(node: &LocalNode, state: &str) -> Value {
-    eventually(&format!("the update is {state}"), SOON, || {
-        let service = node.api().within(BOUNDED).get("/services/web")?;
+    eventually(&format!("the update is {state}"), WAIT_LIMIT, || {
+        let service = node.api().within(RESPONSE_TIMEOUT).get("/services/web")?;
         ensure!(
             text(&service, "/UpdateStatus/State") == state,
             "{}",
@@ -34,7 +36,7 @@ fn fewest_running<T>(node: &LocalNode, work: impl FnOnce() -> T) -> (usize, T) {
     thread::scope(|scope| {
         let watching = scope.spawn(|| -> Result<usize> {
             let mut fewest = usize::MAX;
-            let api = node.api().within(BOUNDED);
+            let api = node.api().within(RESPONSE_TIMEOUT);
             while !over.load(Ordering::Relaxed) {
                 fewest = fewest.min(running(&api, "web")?.len());
             }
@@ -131,7 +133,7 @@ fn start_first_update_never_drops_below_the_desired_count() {
 }
 
 #[test]
-fn an_update_that_fails_rolls_back_by_itself_and_the_old_version_serves() {
+fn failed_update_rolls_back_automatically_and_the_old_version_serves() {
     let local = cluster(3, 3).unwrap();
     let node = &local[2];
     run(
@@ -216,7 +218,7 @@ fn failed_update_pauses_and_resumes_with_a_fixed_spec() {
 }
 
 #[test]
-fn a_rollback_by_hand_changes_places_with_the_spec_it_leaves() {
+fn manual_rollback_swaps_current_and_previous_spec() {
     let local = cluster(1, 2).unwrap();
     let node = &local[0];
     run(
@@ -247,8 +249,8 @@ fn a_new_update_replaces_one_that_is_in_progress() {
     );
     converged(node, "web", 4).unwrap();
     run(node, "service update -d --image web:2 web");
-    eventually("the first is replaced", SOON, || {
-        let new = running(&node.api().within(BOUNDED), "web")?;
+    eventually("the first is replaced", WAIT_LIMIT, || {
+        let new = running(&node.api().within(RESPONSE_TIMEOUT), "web")?;
         ensure!(new.iter().any(|task| image(task) == "web:2"), "none yet");
         Ok(())
     })
@@ -285,8 +287,8 @@ fn an_update_of_policies_and_labels_replaces_no_task() {
     let after = ids(converged(node, "web", 3).unwrap());
     assert!(before.is_subset(&after));
     run(node, "service update -d --force web");
-    eventually("all are replaced", SOON, || {
-        let now: BTreeSet<String> = ids(running(&node.api().within(BOUNDED), "web")?);
+    eventually("all are replaced", WAIT_LIMIT, || {
+        let now: BTreeSet<String> = ids(running(&node.api().within(RESPONSE_TIMEOUT), "web")?);
         ensure!(now.len() == 3 && now.is_disjoint(&after), "{now:?}");
         Ok(())
     })

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{SOON, cluster, list, run, text};
+use super::look::{WAIT_LIMIT, cluster, list, run, text};
 use super::refusal::{request, verify_all};
 
 fn service(name: &str, routes: Value) -> Value {
@@ -37,7 +37,7 @@ fn routes_from_fields_and_labels_get_backends_and_certificates() -> Result<()> {
     let expected = ["https://shop.test=web", "http://shop.test/api=api"];
     assert_eq!(routes(node)?, expected);
 
-    eventually("both routes can serve", SOON, || {
+    eventually("both routes can serve", WAIT_LIMIT, || {
         let routes = list(&api, "/swarmr/v1/routes")?;
         for (route, (task, port)) in routes.iter().zip([("web.1", ":8080"), ("api.1", ":9000")]) {
             let backend = &route["Targets"][0]["Backends"][0];
@@ -59,7 +59,7 @@ fn routes_from_fields_and_labels_get_backends_and_certificates() -> Result<()> {
         ("/swarm", "/swarm/update"),
         ("/services/web", "/services/web/update"),
     ] {
-        eventually("the update is not overtaken", SOON, || {
+        eventually("the update is not overtaken", WAIT_LIMIT, || {
             let mut object = api.get(inspect)?;
             let path = format!("{update}?version={}", object["Version"]["Index"]);
             object["Spec"]["Swarmr"].take();
@@ -110,8 +110,8 @@ fn conflicts_are_refused_by_writes_and_dry_runs() -> Result<()> {
         ),
     ];
     for path in ["/services/create", "/swarmr/v1/services/plan"] {
-        verify_all(table.iter().map(|(spec, status, says)| {
-            request("POST", path, spec.clone(), *status, says).verify(node)
+        verify_all(table.iter().map(|(spec, status, phrases)| {
+            request("POST", path, spec.clone(), *status, phrases).verify(node)
         }))?;
     }
     assert_eq!(routes(node)?, ["http://shop.test=web"]);
@@ -174,8 +174,8 @@ fn stack_deploy_follows_and_keeps_the_secrets_of_routes() -> Result<()> {
     let mut names: Vec<String> = secrets.iter().map(|it| text(it, "/Spec/Name")).collect();
     names.sort();
     assert_eq!(names, ["s_logins", "s_logins.2"]);
-    let says = &["in use", "s_a"];
-    request("DELETE", "/secrets/s_logins.2", Value::Null, 400, says).verify(node)
+    let phrases = &["in use", "s_a"];
+    request("DELETE", "/secrets/s_logins.2", Value::Null, 400, phrases).verify(node)
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn certificates_are_replaced_on_demand_and_by_an_emergency_rotation() -> Result<
         ensure!(certificate["State"] == "valid", "{certificate}");
         Ok(text(certificate, "/RenewAt"))
     };
-    let first = eventually("the route has a certificate", SOON, renewal_time)?;
+    let first = eventually("the route has a certificate", WAIT_LIMIT, renewal_time)?;
     let root = run(node, "route ca");
 
     // A certificate's times have a resolution of one second.
@@ -205,7 +205,7 @@ fn certificates_are_replaced_on_demand_and_by_an_emergency_rotation() -> Result<
     request("POST", unknown, Value::Null, 404, &["other.test"]).verify(node)?;
 
     run(node, "ca --rotate --emergency --yes");
-    eventually("the routes have a new CA", SOON, || {
+    eventually("the routes have a new CA", WAIT_LIMIT, || {
         ensure!(node.swarmr(&["route", "ca"])?.ok()? != root);
         renewal_time()
     })?;

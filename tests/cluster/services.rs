@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use testhosts::eventually;
 
 use super::look::{
-    BOUNDED, SOON, brief, cluster, containers, converged, engines_hold, id, image, run, running,
-    runs, settled, spread, text,
+    RESPONSE_TIMEOUT, WAIT_LIMIT, brief, cluster, containers, converged, id, image, run, running,
+    runs, settled, spread, text, wait_for_engine_containers,
 };
 
 #[test]
@@ -30,10 +30,10 @@ fn replicas_run_spread_over_the_nodes_and_scale_up_and_down() {
         six.iter().all(|task| text(task, "/ServiceID") == service),
         "{service}"
     );
-    engines_hold(&local, &six).unwrap();
-    for place in 0..3 {
+    wait_for_engine_containers(&local, &six).unwrap();
+    for index in 0..3 {
         let listed = run(
-            &local[place],
+            &local[index],
             "service ls --format {{.Name}}|{{.Mode}}|{{.Replicas}}|{{.Image}}",
         );
         assert_eq!(listed, "web|replicated|6/6|web:1");
@@ -61,7 +61,7 @@ fn replicas_run_spread_over_the_nodes_and_scale_up_and_down() {
         of(&six).is_subset(&of(&twelve)),
         "scaling up replaced a task"
     );
-    engines_hold(&local, &twelve).unwrap();
+    wait_for_engine_containers(&local, &twelve).unwrap();
 
     run(node, "service scale -d web=4");
     let four = converged(&local[2], "web", 4).unwrap();
@@ -74,11 +74,11 @@ fn replicas_run_spread_over_the_nodes_and_scale_up_and_down() {
         "{:?}",
         spread(&four)
     );
-    engines_hold(&local, &four).unwrap();
+    wait_for_engine_containers(&local, &four).unwrap();
 
     run(node, "service scale -d web=0");
     converged(node, "web", 0).unwrap();
-    engines_hold(&local, &[]).unwrap();
+    wait_for_engine_containers(&local, &[]).unwrap();
     assert_eq!(run(node, "service ls --format {{.Replicas}}"), "0/0");
 }
 
@@ -112,9 +112,9 @@ fn a_removed_service_leaves_nothing_behind() {
     converged(node, "web", 4).unwrap();
     let other = converged(node, "other", 1).unwrap();
     assert_eq!(run(node, "service rm web"), "web");
-    engines_hold(&local, &other).unwrap();
-    eventually("its tasks are gone", SOON, || {
-        let left = super::look::list(&node.api().within(BOUNDED), "/tasks")?;
+    wait_for_engine_containers(&local, &other).unwrap();
+    eventually("its tasks are gone", WAIT_LIMIT, || {
+        let left = super::look::list(&node.api().within(RESPONSE_TIMEOUT), "/tasks")?;
         ensure!(
             left.len() == 1,
             "{:?}",
@@ -138,7 +138,7 @@ fn a_removed_service_leaves_nothing_behind() {
 fn a_global_service_runs_once_on_every_node_that_takes_tasks() {
     let local = cluster(1, 3).unwrap();
     let node = &local[0];
-    let ids = [0, 1, 2].map(|place| id(&local[place]).unwrap());
+    let ids = [0, 1, 2].map(|index| id(&local[index]).unwrap());
     run(
         node,
         &format!("node update --availability drain {}", ids[2]),
@@ -148,7 +148,7 @@ fn a_global_service_runs_once_on_every_node_that_takes_tasks() {
         let tasks = converged(node, "every", nodes.len()).unwrap();
         let on: BTreeSet<String> = spread(&tasks).into_keys().collect();
         assert_eq!(on, nodes.iter().copied().cloned().collect());
-        engines_hold(&local, &tasks).unwrap();
+        wait_for_engine_containers(&local, &tasks).unwrap();
     };
     once_on(&[&ids[0], &ids[1]]);
     run(
@@ -166,14 +166,14 @@ fn a_global_service_runs_once_on_every_node_that_takes_tasks() {
         "global|2/2"
     );
     run(node, "service rm every");
-    engines_hold(&local, &[]).unwrap();
+    wait_for_engine_containers(&local, &[]).unwrap();
 }
 
 #[test]
-fn a_drained_node_hands_its_tasks_over_and_a_paused_one_keeps_them() {
+fn drain_reschedules_tasks_and_pause_keeps_them() {
     let local = cluster(1, 3).unwrap();
     let node = &local[0];
-    let [drained, paused] = [1, 2].map(|place| id(&local[place]).unwrap());
+    let [drained, paused] = [1, 2].map(|index| id(&local[index]).unwrap());
     run(node, "service create -d --name web --replicas 6 web:1");
     converged(node, "web", 6).unwrap();
     run(node, &format!("node pause {paused}"));
@@ -186,8 +186,8 @@ fn a_drained_node_hands_its_tasks_over_and_a_paused_one_keeps_them() {
         ),
         ""
     );
-    eventually("nothing runs on the drained node", SOON, || {
-        let tasks = running(&node.api().within(BOUNDED), "web")?;
+    eventually("nothing runs on the drained node", WAIT_LIMIT, || {
+        let tasks = running(&node.api().within(RESPONSE_TIMEOUT), "web")?;
         let spread = spread(&tasks);
         ensure!(
             !spread.contains_key(&drained) && tasks.len() == 6,
@@ -200,7 +200,7 @@ fn a_drained_node_hands_its_tasks_over_and_a_paused_one_keeps_them() {
         Ok(())
     })
     .unwrap();
-    engines_hold(&local, &converged(node, "web", 6).unwrap()).unwrap();
+    wait_for_engine_containers(&local, &converged(node, "web", 6).unwrap()).unwrap();
     let listed = run(node, "node ls --format {{.ID}}|{{.Availability}}");
     assert!(listed.contains(&format!("{drained}|Drain")), "{listed}");
     assert!(listed.contains(&format!("{paused}|Pause")), "{listed}");
@@ -226,8 +226,8 @@ fn tasks_of_a_dead_node_are_rescheduled_and_it_returns_clean() {
     let dead = id(&local[2]).unwrap();
     assert_eq!(spread(&six).get(&dead), Some(&2));
     local[2].kill().unwrap();
-    let moved = eventually("all tasks run on other nodes", SOON, || {
-        let tasks = running(&node.api().within(BOUNDED), "web")?;
+    let moved = eventually("all tasks run on other nodes", WAIT_LIMIT, || {
+        let tasks = running(&node.api().within(RESPONSE_TIMEOUT), "web")?;
         let alive: Vec<Value> = tasks
             .into_iter()
             .filter(|task| text(task, "/NodeID") != dead)
@@ -254,7 +254,7 @@ fn tasks_of_a_dead_node_are_rescheduled_and_it_returns_clean() {
     );
     local[2].start().unwrap();
     settled(&[node], 3).unwrap();
-    engines_hold(&local, &converged(node, "web", 6).unwrap()).unwrap();
+    wait_for_engine_containers(&local, &converged(node, "web", 6).unwrap()).unwrap();
     run(node, "service scale -d web=9");
     let nine = converged(node, "web", 9).unwrap();
     assert_eq!(
@@ -266,7 +266,7 @@ fn tasks_of_a_dead_node_are_rescheduled_and_it_returns_clean() {
 }
 
 #[test]
-fn services_may_be_made_by_many_at_once_on_every_manager() {
+fn services_are_created_concurrently_through_every_manager() {
     let local = cluster(3, 3).unwrap();
     std::thread::scope(|scope| {
         for number in 0..12 {
@@ -278,7 +278,7 @@ fn services_may_be_made_by_many_at_once_on_every_manager() {
                     "Mode": {"Replicated": {"Replicas": 2}},
                 });
                 node.api()
-                    .within(BOUNDED)
+                    .within(RESPONSE_TIMEOUT)
                     .post("/services/create", &spec)
                     .unwrap();
             });
@@ -293,5 +293,5 @@ fn services_may_be_made_by_many_at_once_on_every_manager() {
         [8, 8, 8]
     );
     assert!(all.iter().all(|task| runs(task) && image(task) == "web:1"));
-    engines_hold(&local, &all).unwrap();
+    wait_for_engine_containers(&local, &all).unwrap();
 }

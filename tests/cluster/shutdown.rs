@@ -12,8 +12,8 @@ use testhosts::{Local, LocalNode, eventually};
 
 use super::failover::signal;
 use super::look::{
-    SOON, cluster, containers, converged, engines_hold, id, leader, list, node_seen, run, runs,
-    settled, spread, text,
+    WAIT_LIMIT, cluster, containers, converged, id, inspect_node, leader, list, run, runs, settled,
+    spread, text, wait_for_engine_containers,
 };
 
 const MANAGERS: usize = 3;
@@ -22,7 +22,7 @@ const NODES: usize = 4;
 const JOB: &str = "1234";
 
 /// Makes `systemctl` on the node report this job for `shutdown.target`.
-fn systemd_says(node: &LocalNode, job: &str) -> Result<()> {
+fn fake_systemd_job(node: &LocalNode, job: &str) -> Result<()> {
     let program = node.programs().join("systemctl");
     fs::write(&program, format!("#!/bin/sh\necho {job}\n"))?;
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;
@@ -32,7 +32,7 @@ fn systemd_says(node: &LocalNode, job: &str) -> Result<()> {
 /// Stops the daemon as systemd does.
 fn stop(node: &LocalNode) -> Result<()> {
     signal(node, Signal::SIGTERM)?;
-    eventually("the daemon exits", SOON, || {
+    eventually("the daemon exits", WAIT_LIMIT, || {
         ensure!(!node.is_running(), "it runs");
         Ok(())
     })?;
@@ -46,12 +46,12 @@ fn ids(tasks: &[Value]) -> BTreeSet<String> {
 
 /// Reboots a host. Checks that its tasks move before it stops, and that none runs twice after it
 /// returns.
-fn restart(local: &Local, place: usize) -> Result<()> {
-    let node = &local[place];
-    let by = &local[(place + 1) % MANAGERS];
-    systemd_says(node, JOB)?;
+fn restart(local: &Local, index: usize) -> Result<()> {
+    let node = &local[index];
+    let by = &local[(index + 1) % MANAGERS];
+    fake_systemd_job(node, JOB)?;
     let id = id(node)?;
-    let pinned = format!("pinned{place}");
+    let pinned = format!("pinned{index}");
     run(
         by,
         &format!("service create -d --name {pinned} --constraint node.id=={id} web:1"),
@@ -66,7 +66,7 @@ fn restart(local: &Local, place: usize) -> Result<()> {
     stop(node)?;
     let left = containers(node)?;
     ensure!(left.values().all(|it| !it.runs), "{left:?}");
-    let seen = node_seen(by, &id)?;
+    let seen = inspect_node(by, &id)?;
     let message = text(&seen, "/Status/Message");
     ensure!(
         ["its host is shutting down", "its host was shut down"]
@@ -84,15 +84,15 @@ fn restart(local: &Local, place: usize) -> Result<()> {
     ensure!(ids(&converged(by, "web", 8)?) == ids(&moved), "moved again");
     let mut all = list(&by.api(), "/tasks")?;
     all.retain(runs);
-    engines_hold(local, &all)
+    wait_for_engine_containers(local, &all)
 }
 
 #[test]
-fn a_machine_that_is_restarted_hands_on_its_tasks_first() {
+fn rebooting_host_drains_its_tasks_first() {
     let local = cluster(MANAGERS, NODES).unwrap();
     run(&local[0], "service create -d --name web --replicas 8 web:1");
-    let led = leader(&local).unwrap();
-    restart(&local, led).unwrap();
+    let leader_index = leader(&local).unwrap();
+    restart(&local, leader_index).unwrap();
     // A worker has to request the drain from the managers.
     restart(&local, NODES - 1).unwrap();
 }
@@ -102,7 +102,7 @@ fn containers_keep_running_when_only_the_daemon_exits() {
     let local = cluster(1, 2).unwrap();
     let manager = &local[0];
     let worker = &local[1];
-    systemd_says(worker, "").unwrap();
+    fake_systemd_job(worker, "").unwrap();
     run(manager, "service create -d --name web --replicas 4 web:1");
     converged(manager, "web", 4).unwrap();
     let before = containers(worker).unwrap();
@@ -115,7 +115,7 @@ fn containers_keep_running_when_only_the_daemon_exits() {
 fn host_shuts_down_when_no_node_can_take_its_tasks() {
     let local = cluster(MANAGERS, MANAGERS).unwrap();
     let last = &local[0];
-    systemd_says(last, JOB).unwrap();
+    fake_systemd_job(last, JOB).unwrap();
     run(last, "service create -d --name web --replicas 3 web:1");
     converged(last, "web", 3).unwrap();
     let before = containers(last).unwrap();

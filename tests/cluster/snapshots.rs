@@ -7,7 +7,9 @@ use std::thread;
 use testhosts::LocalNode;
 use testhosts::http::Api;
 
-use super::look::{BOUNDED, cluster, config, config_names, converged, id, run, settled, text};
+use super::look::{
+    RESPONSE_TIMEOUT, cluster, config, config_names, converged, id, run, settled, text,
+};
 
 /// Enough writes for the log to be compacted behind a snapshot.
 const WRITES: usize = 11_000;
@@ -18,7 +20,7 @@ fn write_many(node: &LocalNode) {
     thread::scope(|scope| {
         for writer in 0..WRITERS {
             scope.spawn(move || {
-                let mut connection = node.api().within(BOUNDED).connect().unwrap();
+                let mut connection = node.api().within(RESPONSE_TIMEOUT).connect().unwrap();
                 for number in (writer..WRITES).step_by(WRITERS) {
                     let body = config(&format!("c{number}"), "x").to_string();
                     let path = Api::path("/configs/create");
@@ -33,7 +35,7 @@ fn write_many(node: &LocalNode) {
 }
 
 #[test]
-fn a_manager_that_comes_late_or_back_has_everything() {
+fn new_or_restarted_manager_catches_up_from_a_snapshot() {
     let local = cluster(3, 4).unwrap();
     let away = &local[2];
     let late = &local[3];
@@ -59,12 +61,12 @@ fn a_manager_that_comes_late_or_back_has_everything() {
         let snapshots = fs::read_dir(node.state_dir().join("raft").join("snapshots")).unwrap();
         assert!(snapshots.count() > 0, "{} has no snapshot", node.name());
     }
-    let wanted: BTreeSet<String> = (0..WRITES).map(|number| format!("c{number}")).collect();
+    let expected: BTreeSet<String> = (0..WRITES).map(|number| format!("c{number}")).collect();
     let running = tasks(&local[0]);
     let everything_is_there = || {
         for node in all {
             let names = config_names(node).unwrap();
-            assert!(names == wanted, "{} lacks some", node.name());
+            assert!(names == expected, "{} lacks some", node.name());
             assert_eq!(tasks(node), running);
         }
     };

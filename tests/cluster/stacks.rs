@@ -56,8 +56,8 @@ fn stack_converges_to_its_files_and_is_removed_completely() {
     write("compose.yml", SHOP);
     write(".env", "CONTENT=one\n");
 
-    let told = stack(node, folder.path(), &["diff", "shop"]);
-    assert!(told.stdout.contains("+ service shop_web\n"), "{told:?}");
+    let output = stack(node, folder.path(), &["diff", "shop"]);
+    assert!(output.stdout.contains("+ service shop_web\n"), "{output:?}");
     assert_eq!(names(node, "services"), [""; 0]);
 
     let made = stack(node, folder.path(), &["deploy", "shop"]);
@@ -118,7 +118,7 @@ fn stack_converges_to_its_files_and_is_removed_completely() {
 }
 
 #[test]
-fn a_stack_of_which_a_service_fails_is_brought_back_whole() {
+fn failed_service_rolls_back_the_whole_stack() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     let folder = tempfile::tempdir().unwrap();

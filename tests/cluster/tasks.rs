@@ -4,7 +4,9 @@
 use anyhow::ensure;
 use testhosts::eventually;
 
-use super::look::{BOUNDED, SOON, brief, cluster, converged, ended, id, run, tasks, text};
+use super::look::{
+    RESPONSE_TIMEOUT, WAIT_LIMIT, brief, cluster, converged, ended, id, run, tasks, text,
+};
 
 #[test]
 fn unschedulable_task_reports_why_and_runs_once_it_fits() {
@@ -14,8 +16,8 @@ fn unschedulable_task_reports_why_and_runs_once_it_fits() {
         node,
         "service create -d --name picky --constraint node.labels.disk==ssd web:1",
     );
-    let waiting = eventually("the task waits with a reason", SOON, || {
-        let tasks = tasks(&node.api().within(BOUNDED), "picky")?;
+    let waiting = eventually("the task waits with a reason", WAIT_LIMIT, || {
+        let tasks = tasks(&node.api().within(RESPONSE_TIMEOUT), "picky")?;
         let [task] = tasks.as_slice() else {
             anyhow::bail!("{} tasks", tasks.len())
         };
@@ -39,8 +41,8 @@ fn unschedulable_task_reports_why_and_runs_once_it_fits() {
         node,
         "service create -d --name hungry --reserve-memory 64g web:1",
     );
-    eventually("the task that needs too much waits", SOON, || {
-        let tasks = super::look::tasks(&node.api().within(BOUNDED), "hungry")?;
+    eventually("the task that needs too much waits", WAIT_LIMIT, || {
+        let tasks = super::look::tasks(&node.api().within(RESPONSE_TIMEOUT), "hungry")?;
         let err = tasks
             .first()
             .map(|task| text(task, "/Status/Err"))
@@ -68,8 +70,8 @@ fn exited_container_is_restarted_according_to_its_policy() {
         "service create -d --name never --restart-condition none broken:1",
     );
     let ends = |service: &str, states: &[&str]| {
-        eventually(&format!("{service} ends"), SOON, || {
-            let mut tasks = tasks(&node.api().within(BOUNDED), service)?;
+        eventually(&format!("{service} ends"), WAIT_LIMIT, || {
+            let mut tasks = tasks(&node.api().within(RESPONSE_TIMEOUT), service)?;
             tasks.sort_by_key(|task| text(task, "/CreatedAt"));
             let seen: Vec<String> = tasks
                 .iter()
@@ -107,8 +109,8 @@ fn missing_image_is_reported_and_does_not_block_others() {
     );
     run(node, "service create -d --name web --replicas 2 web:1");
     converged(node, "web", 2).unwrap();
-    eventually("the missing image is reported", SOON, || {
-        let tasks = tasks(&node.api().within(BOUNDED), "nowhere")?;
+    eventually("the missing image is reported", WAIT_LIMIT, || {
+        let tasks = tasks(&node.api().within(RESPONSE_TIMEOUT), "nowhere")?;
         let rejected = tasks
             .iter()
             .find(|task| text(task, "/Status/State") == "rejected");

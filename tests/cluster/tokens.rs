@@ -8,7 +8,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use testhosts::{Local, LocalNode};
 
-use super::look::{SOON, agreed, daemons, id, local_state, nodes, text};
+use super::look::{WAIT_LIMIT, daemons, id, local_state, nodes, replicated_state, text};
 use super::refusal::{refused, request, verify_all};
 
 /// A token that must be refused.
@@ -17,7 +17,7 @@ struct BadToken {
     token: String,
     code: i32,
     status: u16,
-    says: &'static [&'static str],
+    phrases: &'static [&'static str],
 }
 
 #[test]
@@ -49,69 +49,69 @@ fn bad_token_is_rejected_and_leaves_nothing_behind() {
             token: rotated.clone(),
             code: 5,
             status: 403,
-            says: &["token", "rotated", "join-token"],
+            phrases: &["token", "rotated", "join-token"],
         },
         BadToken {
             name: "of another cluster",
             token: foreign.clone(),
             code: 5,
             status: 403,
-            says: &["token", "another cluster", "join-token"],
+            phrases: &["token", "another cluster", "join-token"],
         },
         BadToken {
             name: "with the right root and a wrong secret",
             token: format!("{digest}-{foreign_secret}"),
             code: 5,
             status: 403,
-            says: &["token", "join-token"],
+            phrases: &["token", "join-token"],
         },
         BadToken {
             name: "with one character mistyped",
             token: mistyped,
             code: 5,
             status: 403,
-            says: &["token", "has a typo", "join-token"],
+            phrases: &["token", "has a typo", "join-token"],
         },
         BadToken {
             name: "truncated in the secret",
             token: good[..good.len() - 7].to_owned(),
             code: 1,
             status: 400,
-            says: cut,
+            phrases: cut,
         },
         BadToken {
             name: "truncated before the secret",
             token: digest.to_owned(),
             code: 1,
             status: 400,
-            says: cut,
+            phrases: cut,
         },
         BadToken {
             name: "too long",
             token: long,
             code: 1,
             status: 400,
-            says: cut,
+            phrases: cut,
         },
         BadToken {
             name: "a secret only",
             token: secret.to_owned(),
             code: 1,
             status: 400,
-            says: none,
+            phrases: none,
         },
         BadToken {
             name: "no token at all",
             token: "let-me-in".to_owned(),
             code: 1,
             status: 400,
-            says: none,
+            phrases: none,
         },
     ];
-    let before = agreed(manager).unwrap();
+    let before = replicated_state(manager).unwrap();
     let disk = files(&free.state_dir()).unwrap();
     verify_all(bad.iter().map(|bad| try_to_join(&local, bad))).unwrap();
-    assert_eq!(agreed(manager).unwrap(), before);
+    assert_eq!(replicated_state(manager).unwrap(), before);
     assert_eq!(nodes(manager).unwrap().len(), 1);
     assert_eq!(files(&free.state_dir()).unwrap(), disk);
 
@@ -125,7 +125,7 @@ fn try_to_join(local: &Local, bad: &BadToken) -> Result<()> {
     let manager = local[0].address();
     let free = &local[2];
     let own = free.address();
-    let says = |error| anyhow::Error::context(error, format!("a token {}", bad.name));
+    let phrases = |error| anyhow::Error::context(error, format!("a token {}", bad.name));
     let output = free.swarmr(&[
         "join",
         "--token",
@@ -136,16 +136,16 @@ fn try_to_join(local: &Local, bad: &BadToken) -> Result<()> {
         &own,
         &manager,
     ])?;
-    refused(&output, bad.code, bad.says).map_err(says)?;
+    refused(&output, bad.code, bad.phrases).map_err(phrases)?;
     let body = json!({
         "ListenAddr": own,
         "AdvertiseAddr": own,
         "RemoteAddrs": [manager],
         "JoinToken": bad.token,
     });
-    request("POST", "/swarm/join", body, bad.status, bad.says)
+    request("POST", "/swarm/join", body, bad.status, bad.phrases)
         .verify(free)
-        .map_err(says)?;
+        .map_err(phrases)?;
     anyhow::ensure!(
         local_state(free)? == "inactive",
         "it is in a cluster after a token {}",
@@ -173,7 +173,7 @@ fn files(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
 }
 
 #[test]
-fn rotating_a_token_bothers_neither_members_nor_the_other_token() {
+fn token_rotation_affects_neither_members_nor_the_other_token() {
     let local = daemons(3).unwrap();
     let manager = &local[0];
     manager.init().unwrap();
@@ -203,8 +203,8 @@ fn rotating_a_token_bothers_neither_members_nor_the_other_token() {
     let worker = id(&local[1]).unwrap();
     local[1].kill().unwrap();
     local[1].start().unwrap();
-    testhosts::eventually("the worker is ready", SOON, || {
-        let node = super::look::node_seen(manager, &worker)?;
+    testhosts::eventually("the worker is ready", WAIT_LIMIT, || {
+        let node = super::look::inspect_node(manager, &worker)?;
         anyhow::ensure!(text(&node, "/Status/State") == "ready", "{node}");
         Ok(())
     })
@@ -216,12 +216,12 @@ fn rotating_a_token_bothers_neither_members_nor_the_other_token() {
 #[test]
 fn a_worker_is_not_shown_the_tokens() {
     let local = super::look::cluster(1, 2).unwrap();
-    let answer = local[1]
+    let response = local[1]
         .api()
         .send("GET", "/swarm", "application/json", b"")
         .unwrap();
-    assert_eq!(answer.status, 503);
-    assert!(!answer.text().contains("SWMTKN"), "{}", answer.text());
+    assert_eq!(response.status, 503);
+    assert!(!response.text().contains("SWMTKN"), "{}", response.text());
     let info: Value = local[1].api().get("/info").unwrap();
     assert!(!info.to_string().contains("SWMTKN"));
 }

@@ -9,8 +9,8 @@ use testhosts::{Local, LocalNode, eventually};
 
 use super::disks::copy;
 use super::look::{
-    SOON, cluster, containers, converged, create_config_soon, engines_hold, id, leader,
-    local_state, node_seen, others, run, settled, text,
+    WAIT_LIMIT, cluster, containers, converged, create_config_with_retry, id, inspect_node, leader,
+    local_state, others, run, settled, text, wait_for_engine_containers,
 };
 use super::refusal::command;
 
@@ -35,15 +35,15 @@ fn change_settings(of: &LocalNode, change: impl FnOnce(&mut Value)) {
 }
 
 /// Returns a node's status message.
-fn remark(by: &LocalNode, node: &str) -> String {
-    text(&node_seen(by, node).unwrap(), "/Status/Message")
+fn status_message(by: &LocalNode, node: &str) -> String {
+    text(&inspect_node(by, node).unwrap(), "/Status/Message")
 }
 
-fn stands_aside(twin: &LocalNode) {
-    eventually("the clone does not participate", SOON, || {
-        let state = local_state(twin)?;
+fn wait_until_clone_is_inactive(cloned_node: &LocalNode) {
+    eventually("the clone does not participate", WAIT_LIMIT, || {
+        let state = local_state(cloned_node)?;
         ensure!(state == "error", "it is {state}");
-        let containers = containers(twin)?;
+        let containers = containers(cloned_node)?;
         ensure!(containers.is_empty(), "it has {containers:?}");
         Ok(())
     })
@@ -56,19 +56,23 @@ fn cloned_worker_is_rejected_with_advice() {
     let spare = spare();
     let manager = &local[0];
     let original = &local[2];
-    let twin = &spare[0];
+    let cloned_node = &spare[0];
     run(manager, "service create -d --name web --replicas 6 web:1");
     converged(manager, "web", 6).unwrap();
     let node = id(original).unwrap();
     original.kill().unwrap();
-    copy_disk(original, twin);
+    copy_disk(original, cloned_node);
     original.start().unwrap();
     settled(&[manager], 3).unwrap();
-    assert_eq!(remark(manager, &node), "", "it was only started again");
+    assert_eq!(
+        status_message(manager, &node),
+        "",
+        "it was only started again"
+    );
     let tasks = converged(manager, "web", 6).unwrap();
 
-    twin.start().unwrap();
-    stands_aside(twin);
+    cloned_node.start().unwrap();
+    wait_until_clone_is_inactive(cloned_node);
     let address = original.address();
     let both: [&str; 3] = [
         "two hosts share this node's identity",
@@ -76,8 +80,8 @@ fn cloned_worker_is_rejected_with_advice() {
         "swarmr leave",
     ];
     let named = |output: &str| both.iter().all(|word| output.contains(*word));
-    eventually("both are named", SOON, || {
-        let output = remark(manager, &node);
+    eventually("both are named", WAIT_LIMIT, || {
+        let output = status_message(manager, &node);
         ensure!(named(&output), "{output:?}");
         Ok(())
     })
@@ -86,8 +90,8 @@ fn cloned_worker_is_rejected_with_advice() {
     assert!(named(&status), "{status}");
     let listed = manager.swarmr(&["node", "ls"]).unwrap().stderr;
     assert!(named(&listed), "{listed}");
-    for told in [manager, original, twin] {
-        eventually("the clone is logged", SOON, || {
+    for told in [manager, original, cloned_node] {
+        eventually("the clone is logged", WAIT_LIMIT, || {
             let log = told.log(200);
             ensure!(
                 log.contains("runs with a copy of"),
@@ -98,37 +102,38 @@ fn cloned_worker_is_rejected_with_advice() {
         })
         .unwrap();
     }
-    let status = twin.swarmr(&["status"]).unwrap().stdout;
+    let status = cloned_node.swarmr(&["status"]).unwrap().stdout;
     assert!(status.contains(&address), "{status}");
-    engines_hold(&local, &tasks).unwrap();
+    wait_for_engine_containers(&local, &tasks).unwrap();
 
     // The clone remembers that it is one across a restart.
-    twin.kill().unwrap();
-    twin.start().unwrap();
-    assert_eq!(local_state(twin).unwrap(), "error");
+    cloned_node.kill().unwrap();
+    cloned_node.start().unwrap();
+    assert_eq!(local_state(cloned_node).unwrap(), "error");
     let join = format!("join --token x {}", manager.address());
     let in_the_way = command(&join, 4, &["leave"]);
-    in_the_way.verify(twin).unwrap();
-    run(twin, "leave");
-    twin.join(manager, &run(manager, "join-token -q worker"))
+    in_the_way.verify(cloned_node).unwrap();
+    run(cloned_node, "leave");
+    cloned_node
+        .join(manager, &run(manager, "join-token -q worker"))
         .unwrap();
-    assert_ne!(id(twin).unwrap(), node);
+    assert_ne!(id(cloned_node).unwrap(), node);
     settled(&[manager], 4).unwrap();
-    eventually("the clone warnings are cleared", SOON, || {
-        let output = remark(manager, &node);
+    eventually("the clone warnings are cleared", WAIT_LIMIT, || {
+        let output = status_message(manager, &node);
         ensure!(output.is_empty(), "{output:?}");
         Ok(())
     })
     .unwrap();
-    engines_hold(&local, &tasks).unwrap();
+    wait_for_engine_containers(&local, &tasks).unwrap();
 }
 
 #[test]
-fn a_manager_votes_once_whichever_of_its_machines_is_first() {
+fn cloned_manager_votes_once_whichever_copy_starts_first() {
     let local = cluster(3, 3).unwrap();
     let spare = spare();
     let managers = [&local[0], &local[1], &local[2]];
-    let twin = &spare[0];
+    let cloned_node = &spare[0];
     run(
         &local[0],
         "service create -d --name web --mode global web:1",
@@ -139,26 +144,26 @@ fn a_manager_votes_once_whichever_of_its_machines_is_first() {
     let other = &local[(copied + 1) % 3];
     let third = &local[(copied + 2) % 3];
     original.kill().unwrap();
-    copy_disk(original, twin);
+    copy_disk(original, cloned_node);
     // Either host would form a majority with the remaining manager.
     third.kill().unwrap();
-    twin.start().unwrap();
+    cloned_node.start().unwrap();
     original.start().unwrap();
-    create_config_soon(other, "with-the-original").unwrap();
-    stands_aside(twin);
+    create_config_with_retry(other, "with-the-original").unwrap();
+    wait_until_clone_is_inactive(cloned_node);
     third.start().unwrap();
     settled(&managers, 3).unwrap();
     let tasks = converged(other, "web", 3).unwrap();
-    engines_hold(&local, &tasks).unwrap();
+    wait_for_engine_containers(&local, &tasks).unwrap();
 }
 
 /// The managers that it knows may all have been replaced while it was offline.
 #[test]
 fn cloned_manager_that_reaches_no_peer_is_detected_by_callers() {
     let local = cluster(3, 3).unwrap();
-    let place = (leader(&local).unwrap() + 1) % 3;
-    let returning = &local[place];
-    let rest = others(&local, place);
+    let index = (leader(&local).unwrap() + 1) % 3;
+    let returning = &local[index];
+    let rest = others(&local, index);
     returning.kill().unwrap();
     change_settings(returning, |settings| {
         let own = json!(returning.address());
@@ -170,5 +175,5 @@ fn cloned_manager_that_reaches_no_peer_is_detected_by_callers() {
     returning.start().unwrap();
     settled(&[returning, rest[0], rest[1]], 3).unwrap();
     rest[0].kill().unwrap();
-    create_config_soon(rest[1], "with-its-vote").unwrap();
+    create_config_with_retry(rest[1], "with-its-vote").unwrap();
 }

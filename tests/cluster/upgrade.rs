@@ -17,8 +17,8 @@ use swarmr::state::ClusterVersion;
 use testhosts::{Local, LocalNode, Output, eventually};
 
 use super::look::{
-    BOUNDED, SOON, config_names, converged, create_config, ever_created, id, leader, run, settled,
-    text,
+    RESPONSE_TIMEOUT, WAIT_LIMIT, config_names, containers_created_total, converged, create_config,
+    id, leader, run, settled, text,
 };
 use super::refusal::command;
 
@@ -40,18 +40,18 @@ const NEW_FEATURE_FIELD: &str = "/Spec/Swarmr/VolumeRetention";
 /// Delay between writes. It is short, because a fast host spends most of the test in elections.
 const PAUSE: Duration = Duration::from_millis(25);
 
-pub(crate) fn this() -> &'static Path {
+pub(crate) fn current_binary() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_swarmr"))
 }
 
-pub(crate) fn former() -> PathBuf {
+pub(crate) fn previous_binary() -> PathBuf {
     let path = std::env::var_os("SWARMR_FORMER");
     path.expect("scripts/test upgrade sets the path").into()
 }
 
 /// Returns the format level of a cluster that the previous release initializes.
 fn previous_level() -> ClusterVersion {
-    let local = Local::new(former(), 1).unwrap();
+    let local = Local::new(previous_binary(), 1).unwrap();
     local[0].start().unwrap();
     local[0].init().unwrap();
     let level = stored_level(&local[0].state_dir()).unwrap();
@@ -81,8 +81,8 @@ fn containers(tasks: &[Value]) -> BTreeMap<String, String> {
     containers.collect()
 }
 
-fn replace(local: &Local, place: usize, program: &Path) {
-    let node = &local[place];
+fn replace(local: &Local, index: usize, program: &Path) {
+    let node = &local[index];
     node.kill().unwrap();
     node.replace_program(program);
     node.start().unwrap();
@@ -91,10 +91,10 @@ fn replace(local: &Local, place: usize, program: &Path) {
 
 /// Replaces the binary on all managers in turn, and then on the worker.
 fn replace_all(local: &Local, order: [usize; 3], program: &Path) {
-    let led = leader(local).unwrap();
-    let places = order.map(|place| (led + place) % 3);
-    for place in places.into_iter().chain([WORKER]) {
-        replace(local, place, program);
+    let leader_index = leader(local).unwrap();
+    let places = order.map(|index| (leader_index + index) % 3);
+    for index in places.into_iter().chain([WORKER]) {
+        replace(local, index, program);
     }
 }
 
@@ -103,7 +103,7 @@ fn write_until(end: &AtomicBool, local: &Local) -> BTreeSet<String> {
     let mut written = BTreeSet::new();
     let mut number = 0;
     while !end.load(Ordering::Relaxed) {
-        let api = managers(local)[number % 3].api().within(BOUNDED);
+        let api = managers(local)[number % 3].api().within(RESPONSE_TIMEOUT);
         let name = format!("written-{number}");
         if create_config(&api, &name, "x").is_ok() {
             written.insert(name);
@@ -141,7 +141,7 @@ fn assert_no_write_is_lost(local: &Local, written: &BTreeSet<String>) {
 fn wait_for_newest_level(local: &Local) {
     eventually(
         "all state directories record the newest level",
-        SOON,
+        WAIT_LIMIT,
         || {
             for node in local.iter() {
                 let level = stored_level(&node.state_dir())?;
@@ -155,13 +155,13 @@ fn wait_for_newest_level(local: &Local) {
 
 #[test]
 #[ignore = "needs the previous release: scripts/test upgrade"]
-fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
-    let former = former();
+fn upgrade_and_downgrade_in_every_order_lose_nothing() {
+    let previous_binary = previous_binary();
     let previous_level = previous_level();
     let raises_level = previous_level < ClusterVersion::NEWEST;
     let lacks_feature = previous_level < NEW_FEATURE_LEVEL;
 
-    let local = Local::new(&former, 4).unwrap();
+    let local = Local::new(&previous_binary, 4).unwrap();
     local.form(3).unwrap();
     settled(&managers(&local), 4).unwrap();
     run(&local[0], "service create -d --name web --replicas 8 web:1");
@@ -169,12 +169,15 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     let assert_tasks_unchanged = || {
         let now = containers(&converged(&local[0], "web", 8).unwrap());
         assert_eq!(now, before);
-        let created: u64 = local.iter().map(|node| ever_created(node).unwrap()).sum();
+        let created: u64 = local
+            .iter()
+            .map(|node| containers_created_total(node).unwrap())
+            .sum();
         assert_eq!(created, 8);
     };
 
     let written = with_writes(&local, || {
-        replace(&local, 0, this());
+        replace(&local, 0, current_binary());
         if lacks_feature {
             // New features wait for the other managers, so a downgrade remains possible.
             let refusal = ["older swarmr runs on manager", "upgrade it there"];
@@ -187,12 +190,12 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
             run(&local[0], "update --hold-level");
         }
         for order in ORDERS {
-            replace_all(&local, order, this());
+            replace_all(&local, order, current_binary());
             assert_tasks_unchanged();
-            replace_all(&local, order, &former);
+            replace_all(&local, order, &previous_binary);
             assert_tasks_unchanged();
         }
-        replace_all(&local, ORDERS[0], this());
+        replace_all(&local, ORDERS[0], current_binary());
     });
     assert!(written.len() > 50, "only {} writes", written.len());
 
@@ -210,9 +213,9 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     assert_no_write_is_lost(&local, &written);
 
     if raises_level {
-        assert_downgrade_is_refused(&local, &former);
+        assert_downgrade_is_refused(&local, &previous_binary);
     } else {
-        replace_all(&local, ORDERS[0], &former);
+        replace_all(&local, ORDERS[0], &previous_binary);
     }
     assert_tasks_unchanged();
     assert_no_write_is_lost(&local, &written);
@@ -226,12 +229,12 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
 fn release_hold(local: &Local) {
     let held = ["is held", "--hold-level=false"];
     // A manager reports its level in its session, shortly after it starts responding.
-    eventually("only the hold blocks the new level", SOON, || {
+    eventually("only the hold blocks the new level", WAIT_LIMIT, || {
         command(NEW_FEATURE, 4, &held).verify(&local[1])
     })
     .unwrap();
     run(&local[1], "update --hold-level=false");
-    eventually("the new features are available", SOON, || {
+    eventually("the new features are available", WAIT_LIMIT, || {
         local[2]
             .swarmr(&NEW_FEATURE.split(' ').collect::<Vec<_>>())
             .and_then(Output::ok)
@@ -239,7 +242,7 @@ fn release_hold(local: &Local) {
     .unwrap();
 }
 
-/// Checks that `former` refuses to start on any node, and that this release still starts afterwards.
+/// Checks that `previous_binary` refuses to start on any node, and that this release still starts afterwards.
 fn assert_downgrade_is_refused(local: &Local, previous: &Path) {
     for node in local.iter() {
         node.kill().unwrap();
@@ -249,7 +252,7 @@ fn assert_downgrade_is_refused(local: &Local, previous: &Path) {
             refused.contains("VERSION") && refused.contains("run the version"),
             "{refused}"
         );
-        node.replace_program(this());
+        node.replace_program(current_binary());
         node.start().unwrap();
         settled(&managers(local), 4).unwrap();
     }
@@ -259,19 +262,19 @@ fn assert_downgrade_is_refused(local: &Local, previous: &Path) {
 #[ignore = "needs the previous release: scripts/test upgrade"]
 fn previous_release_joins_as_a_manager_only_at_the_same_level() {
     if previous_level() < ClusterVersion::NEWEST {
-        lower_level_may_work_for_this_one_but_not_manage_with_it();
+        lower_level_joins_as_worker_but_not_as_manager();
     } else {
         same_level_joins_in_any_role();
     }
 }
 
-fn lower_level_may_work_for_this_one_but_not_manage_with_it() {
-    let local = Local::new(this(), 2).unwrap();
+fn lower_level_joins_as_worker_but_not_as_manager() {
+    let local = Local::new(current_binary(), 2).unwrap();
     let manager = &local[0];
     let other = &local[1];
     manager.start().unwrap();
     manager.init().unwrap();
-    other.replace_program(&former());
+    other.replace_program(&previous_binary());
     other.start().unwrap();
     let token = run(manager, "join-token -q manager");
     let refused = other.join(manager, token.trim()).unwrap_err().to_string();
@@ -287,13 +290,13 @@ fn lower_level_may_work_for_this_one_but_not_manage_with_it() {
     let tasks = containers(&converged(manager, "every", 2).unwrap());
     let other_id = id(other).unwrap();
     let promote = format!("node promote {other_id}");
-    let says = ["too old for a manager", "upgrade it there"];
-    command(&promote, 4, &says).verify(manager).unwrap();
+    let phrases = ["too old for a manager", "upgrade it there"];
+    command(&promote, 4, &phrases).verify(manager).unwrap();
 
     other.kill().unwrap();
-    other.replace_program(this());
+    other.replace_program(current_binary());
     other.start().unwrap();
-    eventually("it can be a manager now", SOON, || {
+    eventually("it can be a manager now", WAIT_LIMIT, || {
         manager
             .swarmr(&["node", "promote", &other_id])
             .and_then(Output::ok)
@@ -305,11 +308,11 @@ fn lower_level_may_work_for_this_one_but_not_manage_with_it() {
 }
 
 fn same_level_joins_in_any_role() {
-    let local = Local::new(this(), 3).unwrap();
+    let local = Local::new(current_binary(), 3).unwrap();
     let [first, joined_as_manager, joined_as_worker] = managers(&local);
     let previous = [joined_as_manager, joined_as_worker];
     for node in previous {
-        node.replace_program(&former());
+        node.replace_program(&previous_binary());
     }
     local.form(2).unwrap();
     settled(&[first, joined_as_manager], 3).unwrap();
@@ -327,7 +330,7 @@ fn same_level_joins_in_any_role() {
     let mut written = BTreeSet::new();
     for (index, leading) in local.iter().enumerate() {
         let leading_id = id(leading).unwrap();
-        eventually("the leadership is transferred", SOON, || {
+        eventually("the leadership is transferred", WAIT_LIMIT, || {
             first.swarmr(&["node", "lead", &leading_id])?.ok()?;
             ensure!(leader(&local)? == index, "another manager leads");
             Ok(())
@@ -335,7 +338,7 @@ fn same_level_joins_in_any_role() {
         .unwrap();
         for writer in local.iter() {
             let name = format!("{}-through-{}", leading.name(), writer.name());
-            create_config(&writer.api().within(BOUNDED), &name, "x").unwrap();
+            create_config(&writer.api().within(RESPONSE_TIMEOUT), &name, "x").unwrap();
             written.insert(name);
         }
     }
@@ -343,7 +346,7 @@ fn same_level_joins_in_any_role() {
 
     for node in previous {
         node.kill().unwrap();
-        node.replace_program(this());
+        node.replace_program(current_binary());
         node.start().unwrap();
         settled(&managers(&local), 3).unwrap();
     }

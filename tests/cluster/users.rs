@@ -11,7 +11,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{SOON, cluster, list, run, settled, text};
+use super::look::{WAIT_LIMIT, cluster, list, run, settled, text};
 use super::refusal::request;
 
 const PASSWORD: &str = "canary-password";
@@ -60,7 +60,7 @@ impl Browser {
 
     /// Finds the loopback port in the log, because requesting a link would open it.
     fn on_loopback(node: &LocalNode, starts: usize) -> Result<Self> {
-        eventually("the web UI is served", SOON, || {
+        eventually("the web UI is served", WAIT_LIMIT, || {
             let log = node.log(usize::MAX);
             let line = log.split("serving the web UI").nth(starts);
             let line = line.and_then(|rest| rest.split_once("127.0.0.1:"));
@@ -79,7 +79,7 @@ impl Browser {
 
     fn open(&self, method: &str, path: &str, form: &str) -> Result<Box<dyn Stream>> {
         let tcp = TcpStream::connect(self.address)?;
-        tcp.set_read_timeout(Some(SOON))?;
+        tcp.set_read_timeout(Some(WAIT_LIMIT))?;
         let mut stream: Box<dyn Stream> = match &self.tls {
             None => Box::new(tcp),
             Some(config) => {
@@ -136,10 +136,10 @@ fn create(node: &LocalNode, name: &str, role: &str) -> Result<Value> {
 }
 
 /// Reads an event stream up to the line that starts with `wanted`.
-fn hear(events: &mut BufReader<Box<dyn Stream>>, wanted: &str) -> Result<()> {
+fn read_events_until(events: &mut BufReader<Box<dyn Stream>>, expected: &str) -> Result<()> {
     let mut lines = events.lines().take(100).map_while(Result::ok);
-    let found = lines.find(|line| line.starts_with(wanted));
-    found.map(drop).with_context(|| format!("no {wanted}"))
+    let found = lines.find(|line| line.starts_with(expected));
+    found.map(drop).with_context(|| format!("no {expected}"))
 }
 
 #[test]
@@ -173,11 +173,11 @@ fn session_works_on_every_manager_and_survives_a_restart() -> Result<()> {
     // A new role ends open streams, and applies to the next request.
     let live = elsewhere.open("GET", "/page/live?of=%2Fpage%2Fnodes", "")?;
     let mut live = BufReader::new(live);
-    hear(&mut live, "event: part")?;
+    read_events_until(&mut live, "event: part")?;
     let update = format!("{USERS}/alice/update");
     api.post(&update, &json!({"Role": "viewer"}))?;
     assert_eq!(elsewhere.signed_in_as()?, "alice (viewer)");
-    hear(&mut live, "event: over")?;
+    read_events_until(&mut live, "event: over")?;
     let start = "/page/services/web/start";
     elsewhere.send("POST", start, &form)?.expect(403)?;
 
@@ -253,7 +253,7 @@ fn tls_port_serves_only_the_ui_without_a_certificate() -> Result<()> {
         .with_no_client_auth();
     let mut browser = Browser::at(address, Some(Arc::new(config)));
     create(node, "alice", "admin")?;
-    eventually("the form is served", SOON, || {
+    eventually("the form is served", WAIT_LIMIT, || {
         browser.get("/page")?.expect(401)
     })?;
     let entered = browser.sign_in("alice")?;
@@ -261,7 +261,7 @@ fn tls_port_serves_only_the_ui_without_a_certificate() -> Result<()> {
 
     node.kill()?;
     node.start()?;
-    let name = eventually("the UI is back", SOON, || browser.signed_in_as())?;
+    let name = eventually("the UI is back", WAIT_LIMIT, || browser.signed_in_as())?;
     assert_eq!(name, "alice (admin)");
     let refused = browser.get("/services")?.expect(403)?;
     assert!(refused.0.contains("client certificate is required"));

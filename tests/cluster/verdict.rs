@@ -4,12 +4,12 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use testhosts::{LocalNode, eventually};
 
-use super::look::{SOON, cluster, run, tasks};
+use super::look::{WAIT_LIMIT, cluster, run, tasks};
 
 const HEALTHY: &str = "The cluster is healthy.";
 
 fn wait_for_status(node: &LocalNode, expected: &str) -> Result<String> {
-    eventually(&format!("the status has {expected:?}"), SOON, || {
+    eventually(&format!("the status has {expected:?}"), WAIT_LIMIT, || {
         let status = node.swarmr(&["status"])?.stdout;
         ensure!(status.contains(expected), "{status}");
         Ok(status)
@@ -23,7 +23,7 @@ fn a_run_once_service_is_completed_or_failed() -> Result<()> {
     let create = "service create -d --restart-condition none";
     run(node, &format!("{create} --name seed once:1"));
     run(node, &format!("{create} --name setup --mode global once:1"));
-    eventually("both have completed", SOON, || {
+    eventually("both have completed", WAIT_LIMIT, || {
         let replicas = run(node, "service ls --format {{.Replicas}}");
         ensure!(
             replicas == "0/0 (1/1 completed)\n0/0 (1/1 completed)",
@@ -57,7 +57,7 @@ fn repeated_exits_with_0_are_no_crash_loop() -> Result<()> {
         node,
         "service create -d --name poll --restart-delay 50ms once:1",
     );
-    eventually("it has been restarted often", SOON, || {
+    eventually("it has been restarted often", WAIT_LIMIT, || {
         let status = node.api().get("/swarmr/v1/status")?;
         assert_eq!(status["problems"], json!([]));
         assert!(!run(node, "service ls").contains("backoff"));

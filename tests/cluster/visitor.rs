@@ -19,7 +19,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::look::{BOUNDED, SOON, id};
+use super::look::{RESPONSE_TIMEOUT, WAIT_LIMIT, id};
 
 /// Loads the identity that is currently on a daemon's disk.
 pub(super) fn identity(node: &LocalNode) -> Result<NodeIdentity> {
@@ -28,7 +28,7 @@ pub(super) fn identity(node: &LocalNode) -> Result<NodeIdentity> {
 }
 
 /// Returns whether the endpoint refused the connection, as opposed to being unreachable.
-pub(super) fn is_turned_away(error: &Error) -> bool {
+pub(super) fn is_connection_refused(error: &Error) -> bool {
     matches!(
         error.downcast_ref::<DialError>(),
         Some(DialError::Refused {
@@ -40,21 +40,21 @@ pub(super) fn is_turned_away(error: &Error) -> bool {
 
 /// A client that impersonates one node from its own port.
 #[derive(Debug)]
-pub(super) struct Visitor {
+pub(super) struct PeerClient {
     runtime: Runtime,
-    door: Endpoint,
+    endpoint: Endpoint,
 }
 
-impl Visitor {
+impl PeerClient {
     /// Creates a client with the node's current certificate.
-    pub(super) fn disguised_as(node: &LocalNode) -> Result<Self> {
+    pub(super) fn with_identity_of(node: &LocalNode) -> Result<Self> {
         let runtime = Runtime::new()?;
         let credentials = Credentials::new(identity(node)?)?;
-        let door = {
+        let endpoint = {
             let _inside = runtime.enter();
             Endpoint::bind("127.0.0.1:0".parse()?, credentials)?
         };
-        Ok(Self { runtime, door })
+        Ok(Self { runtime, endpoint })
     }
 
     pub(super) fn connect(&self, to: &LocalNode) -> Result<Connection> {
@@ -66,8 +66,10 @@ impl Visitor {
     pub(super) fn open(&self, to: &LocalNode, protocol: &'static str) -> Result<Connection> {
         let address = to.address();
         let id = id(to)?;
-        let outcome = eventually("a connection is accepted or refused", SOON, || {
-            let connection = self.door.connect(address.as_str(), &id, protocol, BOUNDED);
+        let outcome = eventually("a connection is accepted or refused", WAIT_LIMIT, || {
+            let connection =
+                self.endpoint
+                    .connect(address.as_str(), &id, protocol, RESPONSE_TIMEOUT);
             match self.runtime.block_on(connection) {
                 Err(DialError::Lost {
                     reason: ConnectionLost::Reset,
@@ -81,17 +83,17 @@ impl Visitor {
 
     /// Checks that a connection still works.
     pub(super) fn ask(&self, connection: &Connection) -> Result<()> {
-        let answer = self.question(connection, &codec::encode(&ControlRequest::Ping)?)?;
-        let answer = codec::decode::<ControlResponse>(&answer)?;
-        ensure!(matches!(answer, ControlResponse::Done), "{answer:?}");
+        let response = self.question(connection, &codec::encode(&ControlRequest::Ping)?)?;
+        let response = codec::decode::<ControlResponse>(&response)?;
+        ensure!(matches!(response, ControlResponse::Done), "{response:?}");
         Ok(())
     }
 
     /// Makes one call of any protocol and returns the response.
-    pub(super) fn question(&self, connection: &Connection, question: &[u8]) -> Result<Bytes> {
-        let question = Bytes::copy_from_slice(question);
-        let answer = call(connection, question, BOUNDED, ANSWER_BYTES_MAX);
-        Ok(self.runtime.block_on(answer)?)
+    pub(super) fn question(&self, connection: &Connection, request: &[u8]) -> Result<Bytes> {
+        let request = Bytes::copy_from_slice(request);
+        let response = call(connection, request, RESPONSE_TIMEOUT, ANSWER_BYTES_MAX);
+        Ok(self.runtime.block_on(response)?)
     }
 
     /// Sends `said` as the node's agent and waits until the leader has processed it. Returns the
@@ -104,14 +106,14 @@ impl Visitor {
             for message in output {
                 sender.send(codec::encode(message)?.into()).await?;
             }
-            let question = Bytes::from(codec::encode(&ToManager::MayRun(1))?);
+            let request = Bytes::from(codec::encode(&ToManager::MayRun(1))?);
             let mut again = tokio::time::interval(Duration::from_millis(100));
             let mut received = Vec::new();
             let mut is_assigned = false;
             let mut is_answered = false;
             while !(is_assigned && is_answered) {
                 tokio::select! {
-                    _ = again.tick() => sender.send(question.clone()).await?,
+                    _ = again.tick() => sender.send(request.clone()).await?,
                     frame = receiver.recv() => {
                         let frame = frame?.context("the leader ended the session")?;
                         match codec::decode::<ToAgent>(&frame)? {
@@ -125,7 +127,7 @@ impl Visitor {
             }
             anyhow::Ok(received)
         };
-        let reported = async { timeout(SOON, reporting).await };
+        let reported = async { timeout(WAIT_LIMIT, reporting).await };
         let received = self.runtime.block_on(reported);
         received.context("the leader does not answer an agent")?
     }
@@ -154,7 +156,7 @@ impl Visitor {
 
     /// Waits until the peer closes a connection, and returns the reason.
     pub(super) fn ended(&self, connection: &Connection) -> Result<ConnectionLost> {
-        let ended = async { timeout(SOON, connection.closed()).await };
+        let ended = async { timeout(WAIT_LIMIT, connection.closed()).await };
         let ended = self.runtime.block_on(ended);
         ended.context("the connection is still open")
     }

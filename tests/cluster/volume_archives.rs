@@ -9,25 +9,25 @@ use anyhow::ensure;
 use serde_json::Value;
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{SOON, cluster, converged, id, run, text};
+use super::look::{WAIT_LIMIT, cluster, converged, id, run, text};
 
 /// A manager, and a worker on which the service `db` runs with the volume `data`.
-struct Scene {
+struct Fixture {
     local: Local,
     files: tempfile::TempDir,
 }
 
-impl Scene {
+impl Fixture {
     fn new() -> Self {
         let local = cluster(1, 2).unwrap();
         let worker = id(&local[1]).unwrap();
         let flags = format!("--constraint node.id=={worker} --mount src=data,dst=/data");
         run(&local[0], &format!("service create --name db {flags} db:1"));
         let files = tempfile::tempdir().unwrap();
-        let scene = Self { local, files };
-        scene.task();
-        fs::write(scene.row(), "first").unwrap();
-        scene
+        let fixture = Self { local, files };
+        fixture.task();
+        fs::write(fixture.row(), "first").unwrap();
+        fixture
     }
 
     fn row(&self) -> PathBuf {
@@ -68,7 +68,7 @@ impl Scene {
     /// Begins a backup and reads no more than its status.
     fn stalled_backup(&self, query: &str) -> UnixStream {
         let mut stream = UnixStream::connect(self.local[0].socket()).unwrap();
-        stream.set_read_timeout(Some(SOON)).unwrap();
+        stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
         let path = format!("/swarmr/v1/volumes/data/backup?{query}");
         write!(stream, "POST {path} HTTP/1.1\r\nHost: swarmr\r\n\r\n").unwrap();
         let mut status = [0; 12];
@@ -84,31 +84,31 @@ fn volume(node: &LocalNode, name: &str) -> PathBuf {
 
 #[test]
 fn a_backup_is_restored_on_the_bound_node_or_on_another() {
-    let scene = Scene::new();
-    let manager = &scene.local[0];
-    let file = scene.file("data.tar");
-    let task = scene.task();
-    scene.expect(
+    let fixture = Fixture::new();
+    let manager = &fixture.local[0];
+    let file = fixture.file("data.tar");
+    let task = fixture.task();
+    fixture.expect(
         &format!("volume backup data -o {file}"),
         0,
         "may be inconsistent",
     );
-    scene.expect(&format!("volume backup data --pause -o {file}"), 0, "");
-    assert!(scene.task() == task && !scene.is_paused());
-    scene.expect(&format!("volume backup data --stop -o {file}"), 0, "");
-    assert_ne!(scene.task(), task);
+    fixture.expect(&format!("volume backup data --pause -o {file}"), 0, "");
+    assert!(fixture.task() == task && !fixture.is_paused());
+    fixture.expect(&format!("volume backup data --stop -o {file}"), 0, "");
+    assert_ne!(fixture.task(), task);
 
-    fs::write(scene.row(), "later").unwrap();
+    fs::write(fixture.row(), "later").unwrap();
     let restore = format!("volume restore data -i {file}");
-    scene.expect(&format!("{restore} --force"), 4, "use --stop");
-    scene.expect(&format!("{restore} --stop"), 4, "use --force");
-    assert_eq!(fs::read(scene.row()).unwrap(), b"later");
-    let task = scene.task();
-    scene.expect(&format!("{restore} --stop --force"), 0, "");
-    assert_eq!(fs::read(scene.row()).unwrap(), b"first");
-    assert_ne!(scene.task(), task);
+    fixture.expect(&format!("{restore} --force"), 4, "use --stop");
+    fixture.expect(&format!("{restore} --stop"), 4, "use --force");
+    assert_eq!(fs::read(fixture.row()).unwrap(), b"later");
+    let task = fixture.task();
+    fixture.expect(&format!("{restore} --stop --force"), 0, "");
+    assert_eq!(fs::read(fixture.row()).unwrap(), b"first");
+    assert_ne!(fixture.task(), task);
 
-    scene.expect(
+    fixture.expect(
         &format!("{restore} --node self"),
         0,
         "swarmr volume bind data",
@@ -119,14 +119,14 @@ fn a_backup_is_restored_on_the_bound_node_or_on_another() {
     );
     let volumes = fs::read_dir(manager.state_dir().join("fake-volumes"));
     assert_eq!(volumes.unwrap().count(), 1);
-    scene.expect(&format!("volume restore new -i {file}"), 1, "--node");
-    scene.expect(&format!("volume backup new -o {file}"), 3, "no such volume");
-    scene.expect(
+    fixture.expect(&format!("volume restore new -i {file}"), 1, "--node");
+    fixture.expect(&format!("volume backup new -o {file}"), 3, "no such volume");
+    fixture.expect(
         &format!("volume backup .data -o {file}"),
         1,
         "invalid volume name",
     );
-    assert_eq!(fs::read_dir(scene.files.path()).unwrap().count(), 1);
+    assert_eq!(fs::read_dir(fixture.files.path()).unwrap().count(), 1);
     let audit = run(manager, "audit");
     for action in ["volume backup", "volume restore", "service stop"] {
         assert!(audit.contains(action), "{audit}");
@@ -135,55 +135,55 @@ fn a_backup_is_restored_on_the_bound_node_or_on_another() {
 
 #[test]
 fn a_bad_archive_stops_no_task_and_creates_no_volume() {
-    let scene = Scene::new();
-    scene.add_large_file();
-    let task = scene.task();
-    let file = scene.file("data.tar");
-    scene.expect(&format!("volume backup data --pause -o {file}"), 0, "");
-    fs::write(scene.row(), "later").unwrap();
+    let fixture = Fixture::new();
+    fixture.add_large_file();
+    let task = fixture.task();
+    let file = fixture.file("data.tar");
+    fixture.expect(&format!("volume backup data --pause -o {file}"), 0, "");
+    fs::write(fixture.row(), "later").unwrap();
     let mut archive = fs::read(&file).unwrap();
     archive.truncate(archive.len() - 1024);
     for problem in ["truncated", "not a tar archive"] {
         fs::write(&file, &archive).unwrap();
-        scene.expect(
+        fixture.expect(
             &format!("volume restore data --stop --force -i {file}"),
             1,
             problem,
         );
-        scene.expect(
+        fixture.expect(
             &format!("volume restore new --node self -i {file}"),
             1,
             problem,
         );
         archive[0] ^= 1;
     }
-    assert_eq!(fs::read(scene.row()).unwrap(), b"later");
-    assert_eq!(scene.task(), task);
-    let volumes = fs::read_dir(scene.local[0].state_dir().join("fake-volumes"));
+    assert_eq!(fs::read(fixture.row()).unwrap(), b"later");
+    assert_eq!(fixture.task(), task);
+    let volumes = fs::read_dir(fixture.local[0].state_dir().join("fake-volumes"));
     assert_eq!(volumes.unwrap().count(), 0);
 }
 
 #[test]
 fn an_interrupted_backup_is_incomplete_and_leaves_the_task_running() {
-    let scene = Scene::new();
-    scene.add_large_file();
-    let task = scene.task();
-    drop(scene.stalled_backup("stop=1"));
-    assert_ne!(scene.task(), task);
+    let fixture = Fixture::new();
+    fixture.add_large_file();
+    let task = fixture.task();
+    drop(fixture.stalled_backup("stop=1"));
+    assert_ne!(fixture.task(), task);
 
     let is_unpaused = || {
-        ensure!(!scene.is_paused(), "a container is paused");
+        ensure!(!fixture.is_paused(), "a container is paused");
         Ok(())
     };
-    let stream = scene.stalled_backup("pause=1");
-    assert!(scene.is_paused());
+    let stream = fixture.stalled_backup("pause=1");
+    assert!(fixture.is_paused());
     drop(stream);
-    eventually("the client's end unpauses", SOON, is_unpaused).unwrap();
+    eventually("the client's end unpauses", WAIT_LIMIT, is_unpaused).unwrap();
 
-    let mut stream = scene.stalled_backup("pause=1");
-    scene.local[1].kill().unwrap();
-    scene.local[1].start().unwrap();
-    eventually("the restart unpauses", SOON, is_unpaused).unwrap();
+    let mut stream = fixture.stalled_backup("pause=1");
+    fixture.local[1].kill().unwrap();
+    fixture.local[1].start().unwrap();
+    eventually("the restart unpauses", WAIT_LIMIT, is_unpaused).unwrap();
     let mut rest = Vec::new();
     stream.read_to_end(&mut rest).unwrap();
     assert!(
@@ -194,14 +194,14 @@ fn an_interrupted_backup_is_incomplete_and_leaves_the_task_running() {
 
 #[test]
 fn a_volume_cannot_be_removed_during_its_backup_without_failing_it() {
-    let scene = Scene::new();
-    scene.add_large_file();
-    run(&scene.local[0], "service rm db");
-    let mut stream = scene.stalled_backup("");
-    scene.expect("volume rm data", 4, "a backup is reading volume data");
+    let fixture = Fixture::new();
+    fixture.add_large_file();
+    run(&fixture.local[0], "service rm db");
+    let mut stream = fixture.stalled_backup("");
+    fixture.expect("volume rm data", 4, "a backup is reading volume data");
 
     // A client of the engine itself can still remove it.
-    fs::remove_dir_all(volume(&scene.local[1], "data")).unwrap();
+    fs::remove_dir_all(volume(&fixture.local[1], "data")).unwrap();
     let mut rest = Vec::new();
     stream.read_to_end(&mut rest).unwrap();
     assert!(
@@ -212,19 +212,19 @@ fn a_volume_cannot_be_removed_during_its_backup_without_failing_it() {
 
 #[test]
 fn a_stopped_service_starts_again_if_the_manager_dies_but_not_if_a_user_stops_it() {
-    let scene = Scene::new();
-    scene.add_large_file();
-    let manager = &scene.local[0];
-    let _stream = scene.stalled_backup("stop=1");
+    let fixture = Fixture::new();
+    fixture.add_large_file();
+    let manager = &fixture.local[0];
+    let _stream = fixture.stalled_backup("stop=1");
     manager.kill().unwrap();
     manager.start().unwrap();
-    scene.task();
+    fixture.task();
 
-    let mut stream = scene.stalled_backup("stop=1");
+    let mut stream = fixture.stalled_backup("stop=1");
     run(manager, "service stop db");
     stream.shutdown(std::net::Shutdown::Read).unwrap();
     let _ = stream.read_to_end(&mut Vec::new());
-    eventually("the backup has ended", SOON, || {
+    eventually("the backup has ended", WAIT_LIMIT, || {
         ensure!(manager.log(20).contains("a volume backup failed"));
         Ok(())
     })

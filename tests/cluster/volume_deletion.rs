@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use testhosts::{Hosts, LocalNode, Setup, eventually};
 
-use super::look::{SOON, cluster, converged, run};
+use super::look::{WAIT_LIMIT, cluster, converged, run};
 use super::volumes::{CREATE, database_on, directory, listed, stderr, two_named_nodes};
 
 /// Returns the name and the reason of each deleted volume, newest first.
@@ -27,7 +27,7 @@ fn trash(node: &LocalNode) -> Vec<PathBuf> {
 fn remove_database(manager: &LocalNode, flags: &[&str]) {
     run(manager, "service rm db");
     let words = [&["volume", "rm"], flags, &["rows"]].concat();
-    eventually("the volume is removed", SOON, || {
+    eventually("the volume is removed", WAIT_LIMIT, || {
         manager.swarmr(&words)?.ok()
     })
     .unwrap();
@@ -91,7 +91,7 @@ fn a_restore_can_be_undone() {
     converged(node, "db", 0).unwrap();
     run(node, &format!("volume restore rows --force -i {archive}"));
     assert_eq!(row(node), "precious");
-    eventually("the replaced data is undeleted", SOON, || {
+    eventually("the replaced data is undeleted", WAIT_LIMIT, || {
         node.swarmr(&["volume", "undelete", "--force", "rows"])?
             .ok()
     })
@@ -116,7 +116,7 @@ fn data_is_purged_on_request_and_after_its_retention() {
     database_on(&local, 0);
     remove_database(node, &[]);
     run(node, "update --volume-retention 1s");
-    eventually("the data has expired", SOON, || {
+    eventually("the data has expired", WAIT_LIMIT, || {
         ensure!(deleted(node).is_empty() && trash(node).is_empty());
         Ok(())
     })
@@ -141,14 +141,14 @@ fn a_low_disk_purges_the_oldest_data_first_with_an_event() -> Result<()> {
         host.sh("mkdir -p -m 700 /var/lib/swarmr; mkdir /var/lib/swarmr/fake-volumes")?
             .ok()?;
         shell("mount -t tmpfs -o size=20m disk .")?;
-        host.start_daemon_alone(&[])?;
+        host.start_fake_daemon(&[])?;
         shell(&format!("swarmr init --advertise-addr {}", host.address()))?;
         for name in ["older", "newer"] {
             shell(&format!(
                 "swarmr service create -q --name {name} --update-monitor 100ms --mount src={name},dst=/data db:1 && \
                  head -c 5M /dev/zero >{name}/_data/rows && swarmr service rm {name}"
             ))?;
-            eventually("the volume is removed", SOON, || {
+            eventually("the volume is removed", WAIT_LIMIT, || {
                 shell(&format!("swarmr volume rm {name}"))
             })?;
         }
@@ -156,7 +156,7 @@ fn a_low_disk_purges_the_oldest_data_first_with_an_event() -> Result<()> {
         ensure!(shell(list)? == "newer 5MiB\nolder 5MiB", "{}", shell(list)?);
 
         shell("head -c 9M /dev/zero >other-files")?;
-        eventually("the older data is purged", SOON, || {
+        eventually("the older data is purged", WAIT_LIMIT, || {
             let events = shell(
                 "swarmr events --since 10m --until 0s --filter type=volume --filter scope=swarm",
             )?;

@@ -8,7 +8,8 @@ use serde_json::Value;
 use testhosts::{Local, LocalNode, eventually};
 
 use super::look::{
-    ClusterBackup, SOON, cluster, converged, engines_hold, ever_created, id, leader, run, text,
+    ClusterBackup, WAIT_LIMIT, cluster, containers_created_total, converged, id, leader, run, text,
+    wait_for_engine_containers,
 };
 
 pub(super) const CREATE: &str =
@@ -50,7 +51,7 @@ pub(super) fn two_named_nodes() -> Local {
     for node in [&local[0], &local[1]] {
         node.restart_with_own_hostname().unwrap();
     }
-    eventually("both nodes have their names", SOON, || {
+    eventually("both nodes have their names", WAIT_LIMIT, || {
         let format = "{{.Hostname}} {{.Status}}";
         let nodes = local[0].swarmr(&["node", "ls", "--format", format])?.ok()?;
         ensure!(nodes.trim() == "n1 Ready\nn2 Ready", "{nodes}");
@@ -67,7 +68,7 @@ fn hostname(node: &LocalNode) -> String {
 
 /// Waits until `volume ls` shows exactly these copies, each with a size.
 pub(super) fn listed(by: &LocalNode, expected: &str) {
-    eventually(&format!("the copies are {expected}"), SOON, || {
+    eventually(&format!("the copies are {expected}"), WAIT_LIMIT, || {
         let rows = by
             .swarmr(&[
                 "volume",
@@ -163,7 +164,7 @@ fn removing_a_node_strands_its_volume_until_it_is_released() {
     local[1].kill().unwrap();
     let warning = stderr(manager, &format!("node rm --force {name}"), 0);
     assert!(warning.contains("volume rows is stranded"), "{warning}");
-    eventually("the task waits for the volume", SOON, || {
+    eventually("the task waits for the volume", WAIT_LIMIT, || {
         let tasks = run(manager, "service ps --no-trunc db");
         ensure!(tasks.contains("swarmr volume release rows"), "{tasks}");
         Ok(())
@@ -201,18 +202,18 @@ fn a_move_survives_the_death_of_either_node_and_of_the_leader() {
             .map(|n| (n >> 12) as u8 ^ round as u8)
             .collect();
         fs::write(directory(&local[source]).join("large"), &content).unwrap();
-        let led = leader(&local).unwrap();
-        let by = &local[(led + 1) % 3];
+        let leader_index = leader(&local).unwrap();
+        let by = &local[(leader_index + 1) % 3];
         let to = id(&local[target]).unwrap();
         let victim = match victim {
             "source" => source,
             "target" => target,
-            _ => led,
+            _ => leader_index,
         };
         run(by, &format!("volume move -d rows {to}"));
         local[victim].kill().unwrap();
         local[victim].start().unwrap();
-        eventually("the move has ended", SOON, || {
+        eventually("the move has ended", WAIT_LIMIT, || {
             let volume = inspect(by)?;
             ensure!(
                 volume["Move"].is_null() && volume["NodeID"] == to,
@@ -239,7 +240,7 @@ fn a_move_survives_the_death_of_either_node_and_of_the_leader() {
 
 /// Waits until `status` mentions `text`.
 fn status_shows(manager: &LocalNode, text: &str) {
-    eventually(&format!("the status shows {text:?}"), SOON, || {
+    eventually(&format!("the status shows {text:?}"), WAIT_LIMIT, || {
         let status = manager.swarmr(&["status"])?.stdout;
         ensure!(status.contains(text), "{status}");
         Ok(())
@@ -256,10 +257,10 @@ fn a_restored_cluster_follows_a_move_that_came_after_its_backup() {
     let backup = ClusterBackup::create(manager);
     run(manager, "volume move --quiet rows n2");
     fs::write(directory(worker).join("row"), "newer").unwrap();
-    let created_on_old_copy = ever_created(manager).unwrap();
+    let created_on_old_copy = containers_created_total(manager).unwrap();
 
     backup.restore(manager);
-    eventually("db runs on the newer copy", SOON, || {
+    eventually("db runs on the newer copy", WAIT_LIMIT, || {
         let tasks = converged(manager, "db", 1)?;
         ensure!(text(&tasks[0], "/NodeID") == id(worker)?, "{tasks:?}");
         Ok(())
@@ -267,7 +268,10 @@ fn a_restored_cluster_follows_a_move_that_came_after_its_backup() {
     .unwrap();
     assert_eq!(inspect(manager).unwrap()["NodeID"], id(worker).unwrap());
     assert_eq!(fs::read(directory(worker).join("row")).unwrap(), b"newer");
-    assert_eq!(ever_created(manager).unwrap(), created_on_old_copy);
+    assert_eq!(
+        containers_created_total(manager).unwrap(),
+        created_on_old_copy
+    );
 }
 
 #[test]
@@ -281,7 +285,7 @@ fn a_restored_cluster_waits_for_the_report_of_a_volume_that_came_after_its_backu
 
     backup.restore(manager);
     run(manager, CREATE);
-    eventually("db waits", SOON, || {
+    eventually("db waits", WAIT_LIMIT, || {
         let tasks = run(manager, "service ps --no-trunc db");
         ensure!(tasks.contains("the cluster was just restored"), "{tasks}");
         Ok(())
@@ -308,7 +312,7 @@ fn a_move_overwrites_the_source_of_a_move_but_not_released_data() {
     run(manager, "volume rm --node n1 rows");
 
     run(manager, "service stop db");
-    eventually("the volume is released", SOON, || {
+    eventually("the volume is released", WAIT_LIMIT, || {
         manager.swarmr(&["volume", "release", "rows"])?.ok()
     })
     .unwrap();
@@ -347,7 +351,7 @@ fn a_task_does_not_start_on_a_volume_that_was_recreated_unnoticed() {
     run(manager, "volume move --quiet rows n2");
     run(manager, "service stop db");
     converged(manager, "db", 0).unwrap();
-    let created = ever_created(worker).unwrap();
+    let created = containers_created_total(worker).unwrap();
 
     worker.kill().unwrap();
     fs::remove_dir_all(directory(worker).parent().unwrap()).unwrap();
@@ -355,7 +359,7 @@ fn a_task_does_not_start_on_a_volume_that_was_recreated_unnoticed() {
     run(manager, "service start -d db");
     worker.start().unwrap();
     status_shows(manager, "another volume has taken its name");
-    assert_eq!(ever_created(worker).unwrap(), created);
+    assert_eq!(containers_created_total(worker).unwrap(), created);
     run(manager, "volume bind rows n2");
     converged(manager, "db", 1).unwrap();
 }
@@ -404,7 +408,7 @@ fn a_namespace_that_a_restore_has_lost_is_created_again_with_its_volumes() {
     run(manager, "namespace create team");
     run(manager, &format!("-n team {CREATE}"));
     let volume = manager.state_dir().join("fake-volumes/team_rows");
-    eventually("the copy has a record", SOON, || {
+    eventually("the copy has a record", WAIT_LIMIT, || {
         Ok(fs::metadata(volume.join("swarmr.json"))?)
     })
     .unwrap();
@@ -412,7 +416,7 @@ fn a_namespace_that_a_restore_has_lost_is_created_again_with_its_volumes() {
 
     backup.restore(manager);
     listed(manager, &format!("{} unbound", hostname(manager)));
-    eventually("the namespace is created", SOON, || {
+    eventually("the namespace is created", WAIT_LIMIT, || {
         manager.swarmr(&["namespace", "create", "team"])?.ok()
     })
     .unwrap();
@@ -428,11 +432,11 @@ fn a_task_waits_if_two_copies_may_have_been_written() {
     database_on(&local, 1);
     let backup = ClusterBackup::create(manager);
     worker.kill().unwrap();
-    eventually("the volume is released", SOON, || {
+    eventually("the volume is released", WAIT_LIMIT, || {
         manager.swarmr(&["volume", "release", "rows"])?.ok()
     })
     .unwrap();
-    eventually("the manager has recorded a new volume", SOON, || {
+    eventually("the manager has recorded a new volume", WAIT_LIMIT, || {
         Ok(fs::metadata(
             directory(manager).with_file_name("swarmr.json"),
         )?)
@@ -445,7 +449,7 @@ fn a_task_waits_if_two_copies_may_have_been_written() {
         manager,
         "two copies of volume rows may have been written: on node n2 since 2",
     );
-    eventually("the task waits", SOON, || {
+    eventually("the task waits", WAIT_LIMIT, || {
         let tasks = run(manager, "service ps --no-trunc db");
         ensure!(
             tasks.contains("the copy on node n1 was used later"),
@@ -454,7 +458,7 @@ fn a_task_waits_if_two_copies_may_have_been_written() {
         Ok(())
     })
     .unwrap();
-    engines_hold(&local, &[]).unwrap();
+    wait_for_engine_containers(&local, &[]).unwrap();
     assert!(stderr(manager, "volume backup rows -o /dev/null", 4).contains("--node"));
     run(manager, "volume bind rows n2");
     converged(manager, "db", 1).unwrap();

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::ensure;
 use testhosts::{LocalNode, eventually};
 
-use super::look::{BOUNDED, SOON, cluster, converged, id, run, tasks, text};
+use super::look::{RESPONSE_TIMEOUT, WAIT_LIMIT, cluster, converged, id, run, tasks, text};
 use crate::api::docker_clients;
 
 const CREATE: &str = "service create -q --no-resolve-image --update-monitor 100ms";
@@ -63,7 +63,11 @@ fn a_change_that_replaces_no_task_ends() {
         // A finished update must not end the next command's wait.
         client.succeeds("service update -q --constraint-add node.role!=worker db");
         client.succeeds("service scale db=2");
-        let service = node.api().within(BOUNDED).get("/services/db").unwrap();
+        let service = node
+            .api()
+            .within(RESPONSE_TIMEOUT)
+            .get("/services/db")
+            .unwrap();
         assert_eq!(service.get("UpdateStatus"), None);
         run(node, "service stop db");
         client.succeeds("service update -q --env-add A=1 db");
@@ -109,7 +113,7 @@ fn drained_and_down_nodes_are_not_waited_for() {
     let down = id(&local[2]).unwrap();
     run(node, &format!("node drain --wait -q {drained}"));
     local[2].kill().unwrap();
-    eventually("the node is down", SOON, || {
+    eventually("the node is down", WAIT_LIMIT, || {
         let state = run(
             node,
             &format!("node inspect --format {{{{.Status.State}}}} {down}"),
@@ -150,13 +154,13 @@ fn a_rejected_task_is_not_retried_before_its_delay() {
         "service create -d --name typo --restart-delay 1h missing:1",
     );
     let states = || {
-        let tasks = tasks(&node.api().within(BOUNDED), "typo")?;
+        let tasks = tasks(&node.api().within(RESPONSE_TIMEOUT), "typo")?;
         let mut states: Vec<_> = tasks.iter().map(|it| text(it, "/Status/State")).collect();
         states.sort();
         ensure!(states == ["accepted", "rejected"], "{states:?}");
         Ok(())
     };
-    eventually("the second task waits", SOON, states).unwrap();
+    eventually("the second task waits", WAIT_LIMIT, states).unwrap();
     run(node, &format!("{CREATE} --name later web:1"));
     states().unwrap();
 }

@@ -4,10 +4,10 @@ use golden::{Form, Group};
 use swarmr_spec::{ServiceId, TaskId};
 use swarmr_state::objects::condition::{Condition, EngineOutage, FailingRoute, LowDisk, Scarce};
 
-use super::hold;
+use super::check_sample;
 
 #[test]
-fn conditions_are_written_as_their_releases_understand_them() {
+fn condition_format_is_compatible_with_releases() {
     let condition = Condition {
         engine_outage: Some(EngineOutage {
             reason: "connection refused".to_owned(),
@@ -28,6 +28,6 @@ fn conditions_are_written_as_their_releases_understand_them() {
         ..Condition::default()
     };
     let mut group = Group::open("conditions", Form::Named);
-    hold(&mut group, "impaired", &condition);
+    check_sample(&mut group, "impaired", &condition);
     group.finish();
 }

@@ -28,7 +28,7 @@ use swarmr_state::objects::task::{
 use swarmr_state::testing::begun_by;
 use swarmr_state::{Change, ClusterVersion, Command, Op, QuotaWait, Rejected, Reply, State};
 
-use super::hold;
+use super::check_sample;
 use super::samples::{WEB, add_node, node, spec, task};
 
 const NETWORK: NetworkId = NetworkId::from_bits(2);
@@ -258,13 +258,13 @@ pub(super) fn state_after(operations: Vec<Op>) -> State {
 }
 
 #[test]
-fn isolation_state_is_written_as_its_releases_understand_it() {
+fn isolation_state_format_is_compatible_with_releases() {
     let state = state_after(operations());
     let mut group = Group::open("isolation", Form::Named);
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.hold("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
     let assignment = state.assignment(node(1), Stamp::default(), &BTreeSet::new());
     let assignment = assignment.unwrap();
     let counts = [
@@ -273,11 +273,11 @@ fn isolation_state_is_written_as_its_releases_understand_it() {
         assignment.policies.len(),
     ];
     assert_eq!(counts, [1; 3]);
-    hold(&mut group, "assignment", &assignment);
+    check_sample(&mut group, "assignment", &assignment);
     let mut cache = AssignmentCache::default();
     cache.update(&state, &BTreeSet::new());
     let parts = cache.assignment(&state, node(1), Stamp::default()).unwrap();
-    hold(&mut group, "delta", &AssignmentDelta::between(None, &parts));
+    check_sample(&mut group, "delta", &AssignmentDelta::between(None, &parts));
 
     let quota = Box::new(QuotaWait {
         namespace: "team".to_owned(),
@@ -301,12 +301,12 @@ fn isolation_state_is_written_as_its_releases_understand_it() {
             (NodeRejection::FeaturesUnsupported, 1),
         ]),
     ];
-    hold(&mut group, "waiting", &waiting);
+    check_sample(&mut group, "waiting", &waiting);
     let problem = "a conflict".to_owned();
     let rejected = vec![
         Rejected::QuotaExceeded(quota),
         Rejected::Conflict { problem },
     ];
-    hold(&mut group, "rejected", &rejected);
+    check_sample(&mut group, "rejected", &rejected);
     group.finish();
 }

@@ -19,7 +19,7 @@ use swarmr_state::{
     Rejected, State, TaskMetadata, token_key_document,
 };
 
-use super::hold;
+use super::check_sample;
 use super::samples::{WEB, node, spec, task};
 
 /// The log index at which `operations` creates the service.
@@ -133,20 +133,20 @@ pub(super) fn operations() -> Vec<Op> {
 }
 
 #[test]
-fn documents_and_pods_are_written_as_their_releases_understand_them() {
+fn document_and_pod_formats_are_compatible_with_releases() {
     let state = super::isolation::state_after(operations());
     let mut group = Group::open("kubernetes", Form::Named);
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.hold("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
     let mut assignment = state
         .assignment(node(1), Stamp::default(), &BTreeSet::new())
         .unwrap();
     assert!(assignment.tasks[0].pod.as_ref().unwrap().token.is_some());
     assert_eq!(assignment.named_files.len(), 1);
     assignment.kubernetes_api = vec![([192, 0, 2, 1], 6443).into()];
-    hold(&mut group, "assignment", &assignment);
+    check_sample(&mut group, "assignment", &assignment);
     let report = ContainerReport {
         code: "CrashLoopBackOff".to_owned(),
         started: true,
@@ -159,12 +159,12 @@ fn documents_and_pods_are_written_as_their_releases_understand_them() {
         }),
         ..ContainerReport::default()
     };
-    hold(&mut group, "container", &report);
+    check_sample(&mut group, "container", &report);
     let waiting = vec![
         Waiting::Claim("data".to_owned()),
         Waiting::MinReady(Timestamp(900)),
     ];
-    hold(&mut group, "waiting", &waiting);
+    check_sample(&mut group, "waiting", &waiting);
     let name = || "web".to_owned();
     let rejected = vec![
         Rejected::DocumentChanged { name: name() },
@@ -180,6 +180,6 @@ fn documents_and_pods_are_written_as_their_releases_understand_them() {
             required: 2,
         },
     ];
-    hold(&mut group, "rejected", &rejected);
+    check_sample(&mut group, "rejected", &rejected);
     group.finish();
 }

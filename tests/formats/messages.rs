@@ -35,7 +35,7 @@ use swarmr_protocol::logs::{LogFilter, LogOwner, LogPart, RetainedLog};
 use super::networking::{attach_request, attachment_changes};
 use super::samples::{description, network, node, origin};
 use super::states::assignment;
-use super::{hold, hold_all};
+use super::{check_sample, hold_all};
 
 const JOINING: &str = "protocol/join.rs";
 const STAMP: Stamp = Stamp {
@@ -54,7 +54,7 @@ fn text(text: &str) -> String {
     text.to_owned()
 }
 
-fn in_trouble() -> NodeDescription {
+fn unhealthy_description() -> NodeDescription {
     let condition = Condition {
         clock_ahead: Some(Nanos(-3_000_000_000)),
         shortage: Some(Shortage {
@@ -74,7 +74,7 @@ fn in_trouble() -> NodeDescription {
 }
 
 #[test]
-fn calls_are_written_as_their_releases_understand_them() {
+fn call_format_is_compatible_with_releases() {
     let mut group = Group::open("calls", Form::Named);
     let level = ClusterVersion::SECOND;
     let asks = [
@@ -222,7 +222,7 @@ fn calls_are_written_as_their_releases_understand_them() {
 }
 
 #[test]
-fn sessions_are_written_as_their_releases_understand_them() {
+fn session_format_is_compatible_with_releases() {
     let mut group = Group::open("sessions", Form::Named);
     let to_manager = [
         ToManager::Hello {
@@ -246,7 +246,7 @@ fn sessions_are_written_as_their_releases_understand_them() {
         ToManager::MayRun(7),
         ToManager::Hello {
             addr: text("192.0.2.1:2377"),
-            description: in_trouble(),
+            description: unhealthy_description(),
             applied: STAMP,
             is_twin: true,
         },
@@ -285,13 +285,13 @@ fn sessions_are_written_as_their_releases_understand_them() {
 }
 
 #[test]
-fn joining_is_written_as_its_releases_understand_it() {
+fn join_format_is_compatible_with_releases() {
     let mut group = Group::open("joining", Form::Named);
     let request = JoinRequest {
         token: text("SWMTKN-1-digest-worker"),
         csr_pem: text("request"),
     };
-    hold(&mut group, "join", &request);
+    check_sample(&mut group, "join", &request);
     let replies = [
         JoinReply::Granted(Box::new(Grant {
             node: node(4),
@@ -313,7 +313,7 @@ fn joining_is_written_as_its_releases_understand_it() {
         availability: Availability::Active,
         description: description("n4"),
     };
-    hold(&mut group, "admit", &request);
+    check_sample(&mut group, "admit", &request);
     let replies = [
         AdmitReply::Admitted {
             managers: vec![manager()],
@@ -326,7 +326,7 @@ fn joining_is_written_as_its_releases_understand_it() {
         node: node(4),
         csr_pem: text("request"),
     };
-    hold(&mut group, "return", &request);
+    check_sample(&mut group, "return", &request);
     let replies = [
         ReturnReply::Welcome {
             chain_pem: text("chain"),
@@ -405,11 +405,11 @@ fn hold_json<T: Serialize + DeserializeOwned>(group: &mut Group, name: &str, val
         let value: T = serde_json::from_slice(bytes)?;
         serde_json::to_vec(&value)
     };
-    group.hold(name, serde_json::to_vec(value).unwrap(), again);
+    group.check_sample(name, serde_json::to_vec(value).unwrap(), again);
 }
 
 #[test]
-fn images_are_handed_on_as_their_releases_understand_it() {
+fn image_transfer_format_is_compatible_with_releases() {
     let mut group = Group::open("images", Form::Named);
     let digest: Digest = format!("sha256:{}", "ab".repeat(32)).parse().unwrap();
     let platform = ImagePlatform {
@@ -487,7 +487,7 @@ fn images_are_handed_on_as_their_releases_understand_it() {
 }
 
 #[test]
-fn volume_streams_are_written_as_their_releases_understand_them() {
+fn volume_stream_format_is_compatible_with_releases() {
     let mut group = Group::open("volume-streams", Form::Named);
     let volume = text("data");
     let code = "protocol/volume.rs";
@@ -496,7 +496,7 @@ fn volume_streams_are_written_as_their_releases_understand_them() {
         id: 7,
         pass: swarmr::state::volume::Pass::Final,
     };
-    hold(&mut group, "TransferRequest", &request);
+    check_sample(&mut group, "TransferRequest", &request);
     let replies = [
         TransferReply::Accepted {
             labels: [(text("a"), text("b"))].into(),

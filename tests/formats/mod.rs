@@ -26,12 +26,12 @@ use serde::de::DeserializeOwned;
 use swarmr::state::codec;
 
 /// Checks a value that is encoded with the state's codec.
-fn hold<T: Serialize + DeserializeOwned>(group: &mut Group, name: &str, value: &T) {
+fn check_sample<T: Serialize + DeserializeOwned>(group: &mut Group, name: &str, value: &T) {
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         let value: T = codec::decode(bytes)?;
         Ok(codec::encode(&value)?)
     };
-    group.hold(name, codec::encode(value).unwrap(), again);
+    group.check_sample(name, codec::encode(value).unwrap(), again);
 }
 
 /// Checks the values of an enum, and that every variant has a sample.
@@ -42,12 +42,12 @@ fn hold_all<T: Serialize + DeserializeOwned + Debug>(
 ) {
     for (number, value) in values.iter().enumerate() {
         let sample = format!("{name}-{number:02}-{}", variant(value));
-        hold(group, &sample, value);
+        check_sample(group, &sample, value);
     }
-    none_is_missing((code, name), values);
+    assert_all_variants_sampled((code, name), values);
 }
 
-fn none_is_missing<T: Debug>((code, name): (&str, &str), values: &[T]) {
+fn assert_all_variants_sampled<T: Debug>((code, name): (&str, &str), values: &[T]) {
     let there: BTreeSet<String> = values.iter().map(variant).collect();
     assert_eq!(
         there,

@@ -17,8 +17,8 @@ use swarmr::state::standalone::{AttachRequest, AttachedContainer, AttachmentChan
 use swarmr::state::task::{ContainerStatus, TaskState};
 use swarmr::state::{Command, Op, Reply, State};
 
-use super::hold;
-use super::samples::{add_node, description, network, node, spec, story, task};
+use super::check_sample;
+use super::samples::{add_node, description, network, node, setup_ops, spec, task};
 
 const LAN: NetworkId = NetworkId::from_bits(30);
 const RANGED: NetworkId = NetworkId::from_bits(31);
@@ -112,7 +112,7 @@ fn state() -> State {
         assert!(!matches!(reply, Reply::Rejected(_)), "{output}: {reply:?}");
         index
     };
-    let seen = story().into_iter().map(&mut apply).last().unwrap();
+    let seen = setup_ops().into_iter().map(&mut apply).last().unwrap();
     let nodes = (1..=3).map(|number| (node(number.into()), host(number, "172.31.0.53")));
     apply(Op::RaiseLevel(Box::new(RaiseLevel {
         level: ClusterVersion::THIRD,
@@ -165,7 +165,7 @@ fn state() -> State {
 }
 
 #[test]
-fn networking_state_is_written_as_its_releases_understand_it() {
+fn networking_state_format_is_compatible_with_releases() {
     let state = state();
     let mut group = Group::open("networking", Form::Named);
     assert_eq!(state.level(), ClusterVersion::THIRD);
@@ -173,10 +173,10 @@ fn networking_state_is_written_as_its_releases_understand_it() {
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.hold("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
     let assignment = state.assignment(node(2), Stamp::default(), &BTreeSet::new());
-    hold(&mut group, "assignment", &assignment.unwrap());
-    hold(
+    check_sample(&mut group, "assignment", &assignment.unwrap());
+    check_sample(
         &mut group,
         "network-with-range",
         &**with_range().network(RANGED).unwrap(),

@@ -5,16 +5,16 @@ use swarmr::spec::Timestamp;
 use swarmr::state::{Change, Command, Op};
 
 use super::later::later;
-use super::samples::{origin, story};
-use super::{hold, hold_all, networking, none_is_missing, volumes};
+use super::samples::{origin, setup_ops};
+use super::{assert_all_variants_sampled, check_sample, hold_all, networking, volumes};
 
 const CODE: &str = "state/command/mod.rs";
 
 #[test]
-fn every_operation_is_written_as_its_releases_understand_it() {
+fn operation_format_is_compatible_with_releases() {
     let mut group = Group::open("operations", Form::Named);
     let ops: Vec<Op> = [
-        story(),
+        setup_ops(),
         later(),
         networking::operations(),
         volumes::operations(),
@@ -41,19 +41,19 @@ fn every_operation_is_written_as_its_releases_understand_it() {
             _ => {}
         }
     }
-    none_is_missing(("state/command/change.rs", "Change"), &changes);
-    none_is_missing((CODE, "Steer"), &steers);
+    assert_all_variants_sampled(("state/command/change.rs", "Change"), &changes);
+    assert_all_variants_sampled((CODE, "Steer"), &steers);
     hold_all(&mut group, (CODE, "Op"), &ops);
     let op = Op::RemoveNetwork {
         id: swarmr::spec::NetworkId::from_bits(2),
     };
     let at = Timestamp(1_000);
     let command = Command::new(at, op);
-    hold(&mut group, "Command", &command);
+    check_sample(&mut group, "Command", &command);
     let asked = Command {
         origin: Some(Box::new(origin(1))),
         ..command
     };
-    hold(&mut group, "Command-asked-for", &asked);
+    check_sample(&mut group, "Command-asked-for", &asked);
     group.finish();
 }

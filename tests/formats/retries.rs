@@ -5,11 +5,11 @@ use swarmr::spec::ServiceId;
 use swarmr::state::assignment::{AssignedTask, DesiredPhase};
 use swarmr::state::task::{PreparationDelay, Restarts, Slot};
 
-use super::hold;
+use super::check_sample;
 use super::samples::task;
 
 #[test]
-fn retries_are_written_as_their_releases_understand_them() {
+fn retry_format_is_compatible_with_releases() {
     let mut group = Group::open("retries", Form::Named);
     let restarts = Restarts {
         count: 3,
@@ -17,7 +17,7 @@ fn retries_are_written_as_their_releases_understand_them() {
         streak: 3,
         rejections: 2,
     };
-    hold(&mut group, "restarts", &restarts);
+    check_sample(&mut group, "restarts", &restarts);
     for (name, delay) in [
         ("delayed", PreparationDelay::Fixed),
         ("delayed-until-image", PreparationDelay::UntilImageArrives),
@@ -34,7 +34,7 @@ fn retries_are_written_as_their_releases_understand_them() {
             delay: Some(delay),
             pod: None,
         };
-        hold(&mut group, name, &assigned);
+        check_sample(&mut group, name, &assigned);
     }
     group.finish();
 }

@@ -27,7 +27,7 @@ use swarmr_state::testing::begun_by;
 use swarmr_state::{Change, ClusterVersion, Command, Op, Rejected, Reply, Session, State};
 
 use super::samples::{WEB, add_node, node, spec, task};
-use super::{hold, none_is_missing};
+use super::{assert_all_variants_sampled, check_sample};
 
 const HOST: &str = "shop.example.com";
 const DIRECTORY: &str = "https://acme.test/directory";
@@ -255,7 +255,7 @@ fn state() -> State {
 }
 
 #[test]
-fn routing_state_is_written_as_its_releases_understand_it() {
+fn routing_state_format_is_compatible_with_releases() {
     let state = state();
     let mut group = Group::open("routing", Form::Named);
     let code = ("state/objects/routing.rs", "CertificateChange");
@@ -267,12 +267,12 @@ fn routing_state_is_written_as_its_releases_understand_it() {
             reason: RenewalReason::Requested,
         },
     };
-    hold(&mut group, "renew", &renew);
-    none_is_missing(code, &[certificate_changes(), vec![renew]].concat());
+    check_sample(&mut group, "renew", &renew);
+    assert_all_variants_sampled(code, &[certificate_changes(), vec![renew]].concat());
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.hold("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
     let assignment = state.assignment(node(1), Stamp::default(), &BTreeSet::new());
     let assignment = assignment.unwrap();
     let routing = &assignment.routing;
@@ -283,13 +283,13 @@ fn routing_state_is_written_as_its_releases_understand_it() {
         routing.passwords.len(),
     ];
     assert_eq!(counts, [1, 2, 1, 1]);
-    hold(&mut group, "assignment", &assignment);
+    check_sample(&mut group, "assignment", &assignment);
     let mut cache = AssignmentCache::default();
     cache.update(&state, &BTreeSet::new());
     let parts = cache.assignment(&state, node(1), Stamp::default()).unwrap();
-    hold(&mut group, "delta", &AssignmentDelta::between(None, &parts));
+    check_sample(&mut group, "delta", &AssignmentDelta::between(None, &parts));
     let problem = "a conflict".to_owned();
-    hold(&mut group, "rejected", &Rejected::RouteConflict { problem });
+    check_sample(&mut group, "rejected", &Rejected::RouteConflict { problem });
     group.finish();
 }
 

@@ -173,7 +173,7 @@ pub(super) fn authority(name: &str) -> Authority {
 }
 
 /// Returns a sequence of operations that builds a cluster with every kind of object.
-pub(super) fn story() -> Vec<Op> {
+pub(super) fn setup_ops() -> Vec<Op> {
     let pool: Subnet = "10.0.0.0/16".parse().unwrap();
     vec![
         Op::InitCluster(Box::new(InitCluster {

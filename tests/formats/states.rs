@@ -8,8 +8,8 @@ use swarmr::spec::{ConfigId, Timestamp};
 use swarmr::state::assignment::{Assignment, AssignmentCache, AssignmentDelta, Stamp};
 use swarmr::state::{Command, Op, Origin, Reply, State};
 
-use super::hold;
-use super::samples::{config, node, origin, story};
+use super::check_sample;
+use super::samples::{config, node, origin, setup_ops};
 
 /// Builds a cluster with every kind of object.
 fn state() -> State {
@@ -23,7 +23,7 @@ fn state() -> State {
         };
         state.apply(index, command)
     };
-    for op in story() {
+    for op in setup_ops() {
         let output = format!("{op:?}");
         let reply = apply(op, None);
         assert!(!matches!(reply, Reply::Rejected(_)), "{output}: {reply:?}");
@@ -55,21 +55,21 @@ pub(super) fn assignment(of: u128) -> Assignment {
 }
 
 #[test]
-fn snapshots_and_assignments_are_written_as_their_releases_understand_them() {
+fn snapshot_and_assignment_formats_are_compatible_with_releases() {
     let state = state();
     let mut group = Group::open("states", Form::Named);
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.hold("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
     for (name, number) in [("assignment-manager", 1), ("assignment-worker", 2)] {
-        hold(&mut group, name, &assignment(number));
+        check_sample(&mut group, name, &assignment(number));
     }
     let mut cache = AssignmentCache::default();
     cache.update(&state, &BTreeSet::new());
     let parts = cache.assignment(&state, node(2), Stamp::default());
     let delta = AssignmentDelta::between(None, &parts.unwrap());
-    hold(&mut group, "delta", &delta);
+    check_sample(&mut group, "delta", &delta);
     group.finish();
 }
 
@@ -84,6 +84,6 @@ fn backups_of_every_release_are_opened() {
         let (backup, state) = Backup::read(bytes, &key)?;
         Ok(write(&state, backup.term, backup.taken_at)?)
     };
-    group.hold("backup", written, again);
+    group.check_sample("backup", written, again);
     group.finish();
 }

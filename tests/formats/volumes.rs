@@ -21,8 +21,8 @@ use swarmr_state::objects::volume::{
     CopyRecord, DeletedVolume, DeletedVolumes, DeletionReason, StoredRecord,
 };
 
-use super::samples::{add_node, description, node, spec, story, task};
-use super::{hold, hold_all};
+use super::samples::{add_node, description, node, setup_ops, spec, task};
+use super::{check_sample, hold_all};
 
 pub(super) fn transfer_report() -> TransferReport {
     TransferReport {
@@ -83,7 +83,7 @@ impl Cluster {
         let mut cluster = Self {
             state: State::default(),
         };
-        story().into_iter().for_each(|op| cluster.apply(op));
+        setup_ops().into_iter().for_each(|op| cluster.apply(op));
         // Only this test's services should be planned.
         for id in cluster.state.services().map(|it| it.id).collect::<Vec<_>>() {
             cluster.apply(Op::RemoveService { id });
@@ -204,7 +204,7 @@ fn an_upgrade_binds_each_service_to_its_running_task_and_restarts_nothing() {
 }
 
 #[test]
-fn volume_state_is_written_as_its_releases_understand_it() {
+fn volume_state_format_is_compatible_with_releases() {
     let mut cluster = Cluster::before_the_upgrade();
     cluster.upgrade();
     let id = cluster.state.find_service("db").unwrap().id;
@@ -215,12 +215,12 @@ fn volume_state_is_written_as_its_releases_understand_it() {
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.hold("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
     let assignment = state
         .assignment(node(3), Stamp::default(), &BTreeSet::new())
         .unwrap();
     assert_eq!(assignment.volume_transfers.len(), 1);
-    hold(&mut group, "assignment", &assignment);
+    check_sample(&mut group, "assignment", &assignment);
     let actions = [
         VolumeAction::Bind { node: node(1) },
         VolumeAction::Release,
@@ -243,7 +243,7 @@ fn volume_state_is_written_as_its_releases_understand_it() {
 }
 
 #[test]
-fn volume_records_are_written_as_their_releases_understand_them() {
+fn volume_record_format_is_compatible_with_releases() {
     let mut cluster = Cluster::before_the_upgrade();
     cluster.upgrade();
     let id = cluster.state.find_service("db").unwrap().id;
@@ -268,7 +268,7 @@ fn volume_records_are_written_as_their_releases_understand_them() {
         .assignment(node(3), Stamp::default(), &BTreeSet::new())
         .unwrap();
     assert!(assignment.volumes[0].is_outdated);
-    hold(&mut group, "assigned", &assignment.volumes);
+    check_sample(&mut group, "assigned", &assignment.volumes);
     let deleted = DeletedVolume {
         id: "0123456789ab".to_owned(),
         name: "rows".to_owned(),
@@ -281,7 +281,7 @@ fn volume_records_are_written_as_their_releases_understand_them() {
         retained: vec![deleted.clone()],
         evicted: vec![deleted],
     };
-    hold(&mut group, "deleted", &report);
+    check_sample(&mut group, "deleted", &report);
     let records = [
         CopyRecord::Current { bound_at: 5 },
         CopyRecord::Sending {
@@ -310,7 +310,7 @@ fn volume_records_are_written_as_their_releases_understand_them() {
             since: Timestamp(1_000),
         };
         let written = serde_json::to_vec(&stored).unwrap();
-        files.hold(&format!("record-{number}"), written, again);
+        files.check_sample(&format!("record-{number}"), written, again);
     }
     files.finish();
 }

@@ -9,7 +9,7 @@ use swarmr::spec::secret::SecretPayload;
 use swarmr::spec::{ClientId, NetworkId, NetworkSpec, NodeId, SecretId, SecretSpec, Timestamp};
 use swarmr::state::Op;
 
-use super::visitor::{Visitor, text};
+use super::visitor::{UiClient, text};
 use super::{views, with_web};
 use crate::api::remote::RemoteManager;
 
@@ -18,7 +18,7 @@ const ROLES: [&str; 3] = ["viewer", "operator", "admin"];
 #[tokio::test]
 async fn login_link_works_once_and_expires() {
     let (server, _) = with_web().await;
-    let (mut visitor, code) = Visitor::invited(&server, "viewer").await;
+    let (mut visitor, code) = UiClient::invited(&server, "viewer").await;
     visitor.get("/page").await.expect(401);
     // Opening the link does not consume it.
     for _ in 0..2 {
@@ -39,7 +39,7 @@ async fn login_link_works_once_and_expires() {
         assert!(cookie.contains(rule), "{cookie}");
     }
     visitor.get("/page").await.expect(200);
-    let mut second = Visitor {
+    let mut second = UiClient {
         host: visitor.host.clone(),
         cookie: None,
     };
@@ -55,15 +55,15 @@ async fn login_link_works_once_and_expires() {
     left.expect(303);
     visitor.get("/page").await.expect(401);
 
-    let (mut visitor, code) = Visitor::invited_for(&server, "admin", 1).await;
+    let (mut visitor, code) = UiClient::invited_for(&server, "admin", 1).await;
     visitor.enter(&code).await.expect(303);
     visitor.get("/page").await.expect(401);
 }
 
 #[tokio::test]
 async fn users_cannot_grant_more_than_their_own_role() {
-    let elsewhere = RemoteManager::start().await;
-    let operator = elsewhere.client("operator").await;
+    let remote = RemoteManager::start().await;
+    let operator = remote.client("operator").await;
     let open = |role: &str| json!({"Role": role});
     let refused = operator.post_bytes("/swarmr/v1/page", &open("admin")).await;
     let refused = refused.unwrap_err().to_string();
@@ -74,9 +74,9 @@ async fn users_cannot_grant_more_than_their_own_role() {
         .unwrap();
     // A remote client gets no loopback link.
     let link = links["Links"][0].as_str().unwrap();
-    let wanted = format!(":{}/page/login?code=", elsewhere.port);
+    let expected = format!(":{}/page/login?code=", remote.port);
     assert!(
-        link.starts_with("https://") && link.contains(&wanted),
+        link.starts_with("https://") && link.contains(&expected),
         "{links}"
     );
     // The client's certificate also authenticates it, with its own role.
@@ -153,7 +153,7 @@ async fn every_role_sees_everything_and_does_what_it_is_for() {
     ];
     let mut mismatches = Vec::new();
     for (rank, role) in ROLES.into_iter().enumerate() {
-        let visitor = Visitor::with_role(&server, role).await;
+        let visitor = UiClient::with_role(&server, role).await;
         let token = visitor.token().await;
         for view in views(&server, task) {
             let page = text(&visitor.get(&view).await.expect(200));
@@ -190,9 +190,9 @@ async fn every_role_sees_everything_and_does_what_it_is_for() {
         }
     }
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
-    let stranger = Visitor {
+    let stranger = UiClient {
         cookie: None,
-        ..Visitor::with_role(&server, "viewer").await
+        ..UiClient::with_role(&server, "viewer").await
     };
     for path in views(&server, task) {
         stranger.get(&path).await.expect(401);
@@ -229,7 +229,7 @@ async fn removal_follows_the_api_permissions() {
         namespaces: Default::default(),
         expires_at: Timestamp(i64::MAX),
     });
-    let viewer = Visitor::with_role(&server, "viewer").await;
+    let viewer = UiClient::with_role(&server, "viewer").await;
     let shown = text(&viewer.get("/page/secrets/key").await.expect(200));
     assert!(!shown.contains("canary"), "{shown}");
     let operator = 1;
@@ -241,22 +241,22 @@ async fn removal_follows_the_api_permissions() {
         ("clients", "alice", admin),
     ];
     for (rank, role) in ROLES.into_iter().enumerate() {
-        let visitor = Visitor::with_role(&server, role).await;
+        let visitor = UiClient::with_role(&server, role).await;
         let form = format!("token={}", visitor.token().await);
         for (kind, name, needs) in objects {
             let remove = format!("/page/{kind}/{name}/remove");
-            let wanted = match rank.cmp(&needs) {
+            let expected = match rank.cmp(&needs) {
                 Ordering::Less => 403,
                 Ordering::Equal => 303,
                 // A lower role has already removed it.
                 Ordering::Greater => 404,
             };
-            let answer = visitor.post(&remove, &form).await;
-            assert_eq!(answer.status.as_u16(), wanted, "{role}: {remove}");
+            let response = visitor.post(&remove, &form).await;
+            assert_eq!(response.status.as_u16(), expected, "{role}: {remove}");
         }
         let rotate = visitor.post("/page/access/worker/rotate", &form).await;
-        let wanted = if rank < admin { 403 } else { 303 };
-        rotate.expect(wanted);
+        let expected = if rank < admin { 403 } else { 303 };
+        rotate.expect(expected);
     }
     let state = server.control.state();
     let token = &state.cluster().unwrap().join_tokens.worker;
@@ -264,11 +264,11 @@ async fn removal_follows_the_api_permissions() {
 }
 
 #[tokio::test]
-async fn forms_of_other_pages_change_nothing() {
+async fn cross_site_form_posts_are_rejected() {
     let (server, _) = with_web().await;
     let is_stopped = || server.control.state().find_service("web").unwrap().stopped;
-    let visitor = Visitor::with_role(&server, "operator").await;
-    let other = Visitor::with_role(&server, "operator").await;
+    let visitor = UiClient::with_role(&server, "operator").await;
+    let other = UiClient::with_role(&server, "operator").await;
     let stop = "/page/services/web/stop";
     let token = visitor.token().await;
     visitor.post(stop, "").await.expect(403);
@@ -281,12 +281,12 @@ async fn forms_of_other_pages_change_nothing() {
         ("sec-fetch-site", "cross-site".to_owned()),
     ] {
         let request = Request::post(stop).header(name, value);
-        visitor.ask(request, &form).await.expect(403);
+        visitor.http_request(request, &form).await.expect(403);
     }
     assert!(!is_stopped());
     let origin = format!("http://{}", visitor.host);
     let request = || Request::post(stop).header("origin", &origin);
-    let made = visitor.ask(request(), &form).await.expect(303);
+    let made = visitor.http_request(request(), &form).await.expect(303);
     assert_eq!(made.headers["location"], "/page/services/web");
     assert!(is_stopped());
     // A form that is submitted twice is applied once.
@@ -295,6 +295,6 @@ async fn forms_of_other_pages_change_nothing() {
         .post("/page/services/web/start", &start)
         .await
         .expect(303);
-    visitor.ask(request(), &form).await.expect(303);
+    visitor.http_request(request(), &form).await.expect(303);
     assert!(!is_stopped());
 }

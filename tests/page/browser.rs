@@ -38,24 +38,24 @@ impl Browser {
     }
 
     /// Saves a screenshot and returns its path.
-    pub(crate) fn picture(&self, name: &str) -> Result<PathBuf> {
-        let picture = STANDARD.decode(self.screenshot()?)?;
+    pub(crate) fn save_screenshot(&self, name: &str) -> Result<PathBuf> {
+        let png = STANDARD.decode(self.screenshot()?)?;
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("page");
         fs::create_dir_all(&folder)?;
         let path = folder.join(format!("{name}.png"));
-        fs::write(&path, picture)?;
+        fs::write(&path, png)?;
         Ok(path)
     }
 
     /// Returns the accessibility violations that axe-core detects, such as in names, roles, order
     /// and contrast.
-    pub(crate) fn obstacles(&self) -> Result<Vec<String>> {
+    pub(crate) fn accessibility_violations(&self) -> Result<Vec<String>> {
         self.run(&self.axe)?;
         let script = "const done = arguments[0];
             const tell = (found) => found.violations.flatMap((rule) =>
                 rule.nodes.map((node) => `${rule.id}: ${node.html}: ${node.failureSummary}`));
             axe.run().then((found) => done(tell(found)), (error) => done([String(error)]));";
-        let found = self.run_to_answer(script)?;
+        let found = self.run_async(script)?;
         let found = found.as_array().context("no answer of axe-core")?;
         Ok(found.iter().map(Value::to_string).collect())
     }

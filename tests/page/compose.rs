@@ -1,11 +1,11 @@
 //! Deploying stacks from the web UI.
 
-use super::visitor::{Visitor, form, text};
+use super::visitor::{UiClient, form, text};
 use super::{Server, with_web};
 
 const FILE: &str = "services:\n  web:\n    image: web:1\n    deploy: {replicas: 2}\n";
 
-async fn send(visitor: &Visitor, file: &str, what: &str) -> (u16, String) {
+async fn send(visitor: &UiClient, file: &str, what: &str) -> (u16, String) {
     let token = visitor.token().await;
     let form = form(&[
         ("token", &token),
@@ -13,8 +13,8 @@ async fn send(visitor: &Visitor, file: &str, what: &str) -> (u16, String) {
         ("file", file),
         ("do", what),
     ]);
-    let answer = visitor.post("/page/stacks/deploy", &form).await;
-    (answer.status.as_u16(), text(&answer))
+    let response = visitor.post("/page/stacks/deploy", &form).await;
+    (response.status.as_u16(), text(&response))
 }
 
 fn services(server: &Server) -> Vec<String> {
@@ -28,7 +28,7 @@ fn services(server: &Server) -> Vec<String> {
 #[tokio::test]
 async fn a_stack_is_checked_planned_and_deployed() {
     let (server, _) = with_web().await;
-    let visitor = Visitor::with_role(&server, "operator").await;
+    let visitor = UiClient::with_role(&server, "operator").await;
     let wrong = FILE.replace("image", "imag");
     let (status, received) = send(&visitor, &wrong, "check").await;
     assert_eq!(status, 200);
@@ -61,7 +61,7 @@ async fn a_stack_is_checked_planned_and_deployed() {
 #[tokio::test]
 async fn candidates_are_suggested_and_long_lists_are_folded() {
     let (server, _) = with_web().await;
-    let visitor = Visitor::with_role(&server, "operator").await;
+    let visitor = UiClient::with_role(&server, "operator").await;
     let (_, received) = send(&visitor, &FILE.replace("image", "imag"), "check").await;
     assert!(
         received.contains("did you mean image?") && !received.contains("<details"),
@@ -79,7 +79,7 @@ async fn candidates_are_suggested_and_long_lists_are_folded() {
 #[tokio::test]
 async fn viewers_deploy_nothing_and_files_of_the_manager_are_not_read() {
     let (server, _) = with_web().await;
-    let visitor = Visitor::with_role(&server, "viewer").await;
+    let visitor = UiClient::with_role(&server, "viewer").await;
     let (status, received) = send(&visitor, FILE, "deploy").await;
     assert_eq!(status, 403);
     assert!(
@@ -87,7 +87,7 @@ async fn viewers_deploy_nothing_and_files_of_the_manager_are_not_read() {
         "{received}"
     );
     assert_eq!(services(&server), ["web"]);
-    let visitor = Visitor::with_role(&server, "operator").await;
+    let visitor = UiClient::with_role(&server, "operator").await;
     let reads = format!("{FILE}    env_file: /etc/passwd\n");
     let (status, received) = send(&visitor, &reads, "plan").await;
     assert_eq!(status, 400);

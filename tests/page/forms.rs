@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use swarmr::spec::ServiceSpec;
 
 use super::upgrade;
-use super::visitor::{Visitor, assert_shows, attribute, form, text};
-use crate::api::harness::{Answer, Server, version_of};
+use super::visitor::{UiClient, assert_shows, attribute, form, text};
+use crate::api::harness::{Server, TestResponse, version_of};
 use crate::api::pods::Pod;
 
 const CREATE: &str = "/page/new/service";
@@ -15,18 +15,18 @@ const EDIT: &str = "/page/services/web/edit";
 
 /// A page with the service form, and the values that a browser would submit from it.
 struct Form<'a> {
-    visitor: &'a Visitor,
+    visitor: &'a UiClient,
     page: String,
     fields: BTreeMap<String, String>,
 }
 
 impl<'a> Form<'a> {
-    async fn open(visitor: &'a Visitor, path: &str) -> Self {
+    async fn open(visitor: &'a UiClient, path: &str) -> Self {
         Self::read(visitor, &visitor.get(path).await.expect(200))
     }
 
-    fn read(visitor: &'a Visitor, answer: &Answer) -> Self {
-        let page = text(answer);
+    fn read(visitor: &'a UiClient, response: &TestResponse) -> Self {
+        let page = text(response);
         let (_, editor) = page.split_once("<form class=\"editor\"").unwrap();
         let mut fields = BTreeMap::new();
         for tag in editor.split('<').filter(|it| !it.contains("\"checkbox\"")) {
@@ -51,7 +51,7 @@ impl<'a> Form<'a> {
         self
     }
 
-    async fn press(&self, button: &str) -> Answer {
+    async fn press(&self, button: &str) -> TestResponse {
         let action = attribute(&self.page, "class=\"editor\" method=\"post\" action=\"");
         let fields = self.fields.iter();
         let mut fields: Vec<_> = fields.map(|(name, value)| (&**name, &**value)).collect();
@@ -71,7 +71,7 @@ impl<'a> Form<'a> {
 }
 
 /// Starts a manager with a service that has many settings which the form does not show.
-async fn with_service() -> (Server, Visitor) {
+async fn with_service() -> (Server, UiClient) {
     let server = Server::manager();
     upgrade(&server);
     let spec = json!({
@@ -86,7 +86,7 @@ async fn with_service() -> (Server, Visitor) {
         "Swarmr": {"Routes": [{"Host": "own.test", "Port": 80, "Sticky": true}]},
     });
     server.post("/services/create", &spec).await.expect(201);
-    let visitor = Visitor::with_role(&server, "operator").await;
+    let visitor = UiClient::with_role(&server, "operator").await;
     (server, visitor)
 }
 
@@ -284,7 +284,7 @@ async fn refused_input_is_kept() {
 #[tokio::test]
 async fn viewers_get_no_forms() {
     let (server, operator) = with_service().await;
-    let viewer = Visitor::with_role(&server, "viewer").await;
+    let viewer = UiClient::with_role(&server, "viewer").await;
     let before = stored(&server, "web");
     for (list, path) in [("/page/services", CREATE), ("/page/services/web", EDIT)] {
         assert!(text(&operator.get(list).await).contains(path));
@@ -306,7 +306,7 @@ async fn viewers_get_no_forms() {
 #[tokio::test]
 async fn probes_priority_and_budget_are_edited_beside_settings_that_the_form_does_not_show() {
     let pod = Pod::start().await;
-    let visitor = Visitor::with_role(&pod.server, "operator").await;
+    let visitor = UiClient::with_role(&pod.server, "operator").await;
     let mut expected = stored(&pod.server, "web");
     let form = Form::open(&visitor, EDIT).await;
     assert_eq!(form.fields["readiness-probe"], "tcp=80");

@@ -3,7 +3,7 @@
 use hyper::Request;
 use swarmr::state::task::{Slot, TaskState};
 
-use super::visitor::{Visitor, attribute, heard, text};
+use super::visitor::{UiClient, attribute, read_stream_until, text};
 use super::{Recorded, Server, spec};
 use crate::api::fake_control::FakeControl;
 use crate::api::fake_engine::FakeEngine;
@@ -15,8 +15,8 @@ async fn with_logs() -> (FakeEngine, Server) {
     let recorded = Recorded::load("api-1.41");
     let server = Server::start(FakeControl::manager(&recorded), engine.address());
     for (name, tasks) in [("web", 2), ("db", 1)] {
-        let made = server.post("/services/create", &spec(name, tasks)).await;
-        made.expect(201);
+        let created = server.post("/services/create", &spec(name, tasks)).await;
+        created.expect(201);
         let id = server.control.state().find_service(name).unwrap().id;
         for number in 1..=tasks {
             let slot = Slot::Replica(number);
@@ -28,9 +28,9 @@ async fn with_logs() -> (FakeEngine, Server) {
 }
 
 #[tokio::test]
-async fn logs_of_many_tasks_are_one_list() {
+async fn logs_of_many_tasks_are_merged() {
     let (_engine, server) = with_logs().await;
-    let visitor = Visitor::with_role(&server, "viewer").await;
+    let visitor = UiClient::with_role(&server, "viewer").await;
     let lines = async |query: &str| {
         let page = visitor.get(&format!("/page/logs?{query}")).await;
         let page = text(&page.expect(200));
@@ -55,19 +55,19 @@ async fn logs_of_many_tasks_are_one_list() {
 }
 
 /// Reads a page's feed until it contains `wanted`.
-async fn hears(visitor: &Visitor, page: &str, wanted: &str) -> String {
+async fn read_feed_until(visitor: &UiClient, page: &str, expected: &str) -> String {
     // Read from the beginning, regardless of when the page was rendered.
     let feed = attribute(page, "data-feed=\"") + "&since=0";
     let mut lines = visitor.open(Request::get(feed), "").await;
-    heard(&mut lines, wanted).await
+    read_stream_until(&mut lines, expected).await
 }
 
 #[tokio::test]
 async fn logs_and_events_are_streamed_to_viewers() {
     let (_engine, server) = with_logs().await;
-    let visitor = Visitor::with_role(&server, "viewer").await;
+    let visitor = UiClient::with_role(&server, "viewer").await;
     let page = text(&visitor.get("/page/logs?of=db&q=err").await);
-    let received = hears(&visitor, &page, "err</span>").await;
+    let received = read_feed_until(&visitor, &page, "err</span>").await;
     assert!(
         received.contains("event: lines\ndata: {\"html\":"),
         "{received}"
@@ -75,9 +75,9 @@ async fn logs_and_events_are_streamed_to_viewers() {
     assert!(!received.contains("out</span>"), "{received}");
 
     let page = text(&visitor.get("/page/events?kind=service").await);
-    let made = server.post("/services/create", &spec("new", 1)).await;
-    made.expect(201);
-    let received = hears(&visitor, &page, "new</a>").await;
+    let created = server.post("/services/create", &spec("new", 1)).await;
+    created.expect(201);
+    let received = read_feed_until(&visitor, &page, "new</a>").await;
     assert!(!received.contains("task <b>"), "{received}");
     server.stop().await;
 }

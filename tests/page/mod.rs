@@ -35,8 +35,8 @@ fn spec(name: &str, replicas: u64) -> Value {
 /// Starts a manager with a service that has one task.
 async fn with_web() -> (Server, TaskId) {
     let server = Server::manager();
-    let made = server.post("/services/create", &spec("web", 2)).await;
-    made.expect(201);
+    let created = server.post("/services/create", &spec("web", 2)).await;
+    created.expect(201);
     let web = server.control.state().find_service("web").unwrap().id;
     let here = Recorded::load("api-1.41").node;
     let slot = Slot::Replica(1);

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::visitor::{Visitor, assert_shows, attribute, form, text};
-use crate::api::harness::{Answer, Server};
+use super::visitor::{UiClient, assert_shows, attribute, form, text};
+use crate::api::harness::{Server, TestResponse};
 use crate::api::objects::{NAMESPACE, POLICY, SELECTOR, with_team};
 
 /// Returns a sign-in link for a session with a role in the namespace `team`.
@@ -13,18 +13,23 @@ pub(crate) async fn team_link(server: &Server, role: &str) -> String {
     opened.json()["Links"][0].as_str().unwrap().to_owned()
 }
 
-async fn of_team(server: &Server, role: &str) -> Visitor {
-    let (mut visitor, code) = Visitor::with_link(&team_link(server, role).await);
+async fn of_team(server: &Server, role: &str) -> UiClient {
+    let (mut visitor, code) = UiClient::with_link(&team_link(server, role).await);
     visitor.enter(&code).await.expect(303);
     visitor
 }
 
-async fn page(visitor: &Visitor, path: &str) -> String {
+async fn page(visitor: &UiClient, path: &str) -> String {
     text(&visitor.get(&format!("/page{path}")).await.expect(200))
 }
 
 /// Submits a form as it was rendered in `page`, with these fields.
-async fn submit(visitor: &Visitor, path: &str, page: &str, fields: &[(&str, &str)]) -> Answer {
+async fn submit(
+    visitor: &UiClient,
+    path: &str,
+    page: &str,
+    fields: &[(&str, &str)],
+) -> TestResponse {
     let hidden = ["token", "key", "version"]
         .map(|name| (name, attribute(page, &format!("name=\"{name}\" value=\""))));
     let hidden = hidden.iter().map(|(name, value)| (*name, value.as_str()));
@@ -39,7 +44,7 @@ async fn spec(server: &Server, path: &str) -> Value {
 #[tokio::test]
 async fn objects_have_lists_and_pages_and_are_found() {
     let server = with_team().await;
-    let visitor = Visitor::with_role(&server, "viewer").await;
+    let visitor = UiClient::with_role(&server, "viewer").await;
     for (path, texts) in [
         ("/namespaces", ["2 namespaces", ">team</a>"]),
         ("/namespaces/team", ["2/3", ">team_green</a>"]),
@@ -121,7 +126,7 @@ async fn a_selector_is_previewed_and_switched_without_changing_anything_else() {
 #[tokio::test]
 async fn objects_are_created_and_removed() {
     let server = with_team().await;
-    let visitor = Visitor::with_role(&server, "admin").await;
+    let visitor = UiClient::with_role(&server, "admin").await;
     for (kind, fields, pointer, value) in [
         (
             "namespaces",
@@ -243,7 +248,7 @@ async fn grants_and_taints_are_shown() {
         server.get(&path).await.json()["Swarmr"]["Taints"],
         json!(["gpu=yes:NoSchedule"])
     );
-    let visitor = Visitor::with_role(&server, "admin").await;
+    let visitor = UiClient::with_role(&server, "admin").await;
     assert_shows(&page(&visitor, "/access").await, &["<td>team=viewer</td>"]);
     assert_shows(
         &page(&visitor, &path).await,

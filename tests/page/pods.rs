@@ -2,14 +2,14 @@
 
 use swarmr_state::objects::task::ContainerPhase;
 
-use super::visitor::{Visitor, assert_shows, text};
+use super::visitor::{UiClient, assert_shows, text};
 use crate::api::pods::Pod;
 
 #[tokio::test]
 async fn containers_readiness_and_restarts_are_shown() {
     let pod = Pod::start().await;
     pod.report(2, 1, ContainerPhase::Running, false);
-    let visitor = Visitor::with_role(&pod.server, "operator").await;
+    let visitor = UiClient::with_role(&pod.server, "operator").await;
     let page = async |path: &str| text(&visitor.get(path).await.expect(200));
     let task = format!("/page/tasks/{}", pod.task);
     let both = [
@@ -49,13 +49,13 @@ async fn logs_name_their_container_and_can_be_limited_to_one() {
     pod.report(2, 1, ContainerPhase::Running, true);
     pod.engine
         .set_log(&["2026-11-23T00:00:01.000000000Z hello"]);
-    let visitor = Visitor::with_role(&pod.server, "viewer").await;
+    let visitor = UiClient::with_role(&pod.server, "viewer").await;
     for (query, containers, label) in [
         ("", &["main-1", "proxy-0"][..], "</a>/proxy"),
         ("container=proxy", &["proxy-0"], "</a>/proxy"),
         ("container=main&previous=1", &["main-0"], "</a>/main"),
     ] {
-        let before = pod.engine.asked().len();
+        let before = pod.engine.request_log().len();
         let page = visitor.get(&format!("/page/logs?of=web&{query}")).await;
         assert_shows(&text(&page.expect(200)), &[label, "hello"]);
         assert_eq!(pod.logs_read(before), containers);

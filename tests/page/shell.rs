@@ -7,7 +7,7 @@ use swarmr::state::task::{Slot, TaskState};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use super::visitor::Visitor;
+use super::visitor::UiClient;
 use super::{Recorded, Server, TaskId, spec, upgrade};
 use crate::api::fake_control::FakeControl;
 use crate::api::fake_engine::FakeEngine;
@@ -20,8 +20,8 @@ pub(crate) async fn with_container() -> (FakeEngine, Server, TaskId) {
     let engine = FakeEngine::start().await;
     let recorded = Recorded::load("api-1.41");
     let server = Server::start(FakeControl::manager(&recorded), engine.address());
-    let made = server.post("/services/create", &spec("web", 1)).await;
-    made.expect(201);
+    let created = server.post("/services/create", &spec("web", 1)).await;
+    created.expect(201);
     let control = &server.control;
     let web = control.state().find_service("web").unwrap().id;
     let task = control.run_task(web, Slot::Replica(1), recorded.node, TaskState::Running);
@@ -30,8 +30,8 @@ pub(crate) async fn with_container() -> (FakeEngine, Server, TaskId) {
     (engine, server, task)
 }
 
-async fn ask(
-    visitor: &Visitor,
+async fn http_request(
+    visitor: &UiClient,
     task: TaskId,
     origin: &str,
 ) -> hyper::Response<hyper::body::Incoming> {
@@ -44,17 +44,17 @@ async fn ask(
     visitor.open(request, "").await
 }
 
-async fn open(visitor: &Visitor, task: TaskId) -> Socket {
-    let answer = ask(visitor, task, &format!("http://{}", visitor.host)).await;
-    assert_eq!(answer.status(), 101);
-    TokioIo::new(hyper::upgrade::on(answer).await.unwrap())
+async fn open(visitor: &UiClient, task: TaskId) -> Socket {
+    let response = http_request(visitor, task, &format!("http://{}", visitor.host)).await;
+    assert_eq!(response.status(), 101);
+    TokioIo::new(hyper::upgrade::on(response).await.unwrap())
 }
 
 /// Reads until `wanted` has arrived.
-async fn hear(socket: &mut Socket, wanted: &str) -> String {
+async fn hear(socket: &mut Socket, expected: &str) -> String {
     let mut received = Vec::new();
     let hear = async {
-        while !String::from_utf8_lossy(&received).contains(wanted) {
+        while !String::from_utf8_lossy(&received).contains(expected) {
             let read = socket.read_buf(&mut received).await.unwrap();
             assert!(read > 0, "{:?}", String::from_utf8_lossy(&received));
         }
@@ -66,16 +66,16 @@ async fn hear(socket: &mut Socket, wanted: &str) -> String {
 #[tokio::test]
 async fn shell_echoes_input_until_the_user_leaves() {
     let (engine, server, task) = with_container().await;
-    let visitor = Visitor::with_role(&server, "admin").await;
+    let visitor = UiClient::with_role(&server, "admin").await;
     let mut socket = open(&visitor, task).await;
     // A binary frame with an all-zero mask.
     socket.write_all(b"\x82\x85\0\0\0\0hello").await.unwrap();
     hear(&mut socket, "hello").await;
-    let asked = engine.asked().join("\n");
+    let request_log = engine.request_log().join("\n");
     let container = format!("{:064x}", task.bits());
     assert!(
-        asked.contains(&format!("/containers/{container}/exec")),
-        "{asked}"
+        request_log.contains(&format!("/containers/{container}/exec")),
+        "{request_log}"
     );
 
     let token = visitor.token().await;
@@ -88,18 +88,23 @@ async fn shell_echoes_input_until_the_user_leaves() {
 #[tokio::test]
 async fn a_shell_takes_the_role_that_a_command_in_a_container_takes() {
     let (engine, server, task) = with_container().await;
-    let viewer = Visitor::with_role(&server, "viewer").await;
+    let viewer = UiClient::with_role(&server, "viewer").await;
     let mut socket = open(&viewer, task).await;
     let received = hear(&mut socket, "role operator").await;
     assert!(
         received.contains("you are signed in as viewer"),
         "{received}"
     );
-    assert!(!engine.asked().iter().any(|asked| asked.contains("exec")));
+    assert!(
+        !engine
+            .request_log()
+            .iter()
+            .any(|request_log| request_log.contains("exec"))
+    );
 
     // A cross-site request gets no shell, even with valid cookies.
-    let admin = Visitor::with_role(&server, "admin").await;
-    let refused = ask(&admin, task, "https://evil.example").await;
+    let admin = UiClient::with_role(&server, "admin").await;
+    let refused = http_request(&admin, task, "https://evil.example").await;
     assert_eq!(refused.status(), 400);
 }
 
@@ -112,7 +117,7 @@ async fn shell_ends_when_its_user_gets_another_role() {
         .post("/swarmr/v1/users/create", &alice)
         .await
         .expect(201);
-    let (mut visitor, _) = Visitor::invited(&server, "viewer").await;
+    let (mut visitor, _) = UiClient::invited(&server, "viewer").await;
     let form = "name=alice&password=correct-horse";
     let entered = visitor.post("/page/login", form).await.expect(303);
     let cookie = entered.headers["set-cookie"].to_str().unwrap();

@@ -9,9 +9,9 @@ use swarmr::state::rare::DefaultBox;
 use swarmr::state::task::{DesiredState, Slot, TaskState};
 use swarmr::state::{Change, Op};
 
-use super::visitor::{Visitor, attribute, heard, text};
+use super::visitor::{UiClient, attribute, read_stream_until, text};
 use super::{spec, views, with_web};
-use crate::api::harness::{Answer, Recorded, Server};
+use crate::api::harness::{Recorded, Server, TestResponse};
 
 /// Input that a page must never contain unescaped.
 const HOSTILE: &str = "\"><script>alert(1)</script>";
@@ -19,8 +19,8 @@ const HOSTILE: &str = "\"><script>alert(1)</script>";
 #[tokio::test]
 async fn search_matches_partial_input() {
     let (server, task) = with_web().await;
-    let visitor = Visitor::with_role(&server, "viewer").await;
-    let leads = |answer: &Answer| answer.headers["location"].to_str().unwrap().to_owned();
+    let visitor = UiClient::with_role(&server, "viewer").await;
+    let leads = |response: &TestResponse| response.headers["location"].to_str().unwrap().to_owned();
     let id = task.to_string();
     for (text, to) in [
         ("web", "/page/services/web".to_owned()),
@@ -42,7 +42,7 @@ async fn search_matches_partial_input() {
 #[tokio::test]
 async fn change_shows_a_preview_first() {
     let (server, _) = with_web().await;
-    let visitor = Visitor::with_role(&server, "operator").await;
+    let visitor = UiClient::with_role(&server, "operator").await;
     let version = || {
         let state = server.control.state();
         state.find_service("web").unwrap().meta.version
@@ -76,10 +76,10 @@ async fn change_shows_a_preview_first() {
 }
 
 #[tokio::test]
-async fn empty_lists_name_commands_that_make_the_first() {
+async fn empty_lists_suggest_a_create_command() {
     let server = Server::manager();
-    let visitor = Visitor::with_role(&server, "admin").await;
-    for (list, wanted) in [
+    let visitor = UiClient::with_role(&server, "admin").await;
+    for (list, expected) in [
         ("services", "swarmr service create"),
         ("stacks", "swarmr stack deploy"),
         ("files", "swarmr secret create"),
@@ -90,21 +90,21 @@ async fn empty_lists_name_commands_that_make_the_first() {
         ("access", "swarmr user create"),
     ] {
         let page = text(&visitor.get(&format!("/page/{list}")).await.expect(200));
-        let code = format!("<code>{wanted}</code>");
+        let code = format!("<code>{expected}</code>");
         assert!(page.contains(&code), "{page}");
         let help = Command::new(env!("CARGO_BIN_EXE_swarmr"))
-            .args(wanted.split(' ').skip(1))
+            .args(expected.split(' ').skip(1))
             .arg("--help")
             .output()
             .unwrap();
-        assert!(help.status.success(), "{wanted}: {help:?}");
+        assert!(help.status.success(), "{expected}: {help:?}");
     }
     let page = visitor.get("/page/images?q=nobody").await.expect(200);
     assert!(text(&page).contains("No matching images."));
 }
 
 #[tokio::test]
-async fn hostile_names_stay_text() {
+async fn hostile_names_are_html_escaped() {
     let (server, web_task) = with_web().await;
     let there = NodeId::from_bits(77);
     let service = ServiceId::from_bits(5);
@@ -134,7 +134,7 @@ async fn hostile_names_stay_text() {
         err: HOSTILE.to_owned(),
         container: None,
     }]));
-    let visitor = Visitor::with_role(&server, "admin").await;
+    let visitor = UiClient::with_role(&server, "admin").await;
     let mut paths = views(&server, task);
     paths.push(format!("/page/tasks/{web_task}"));
     paths.push(format!("/page/services/{service}"));
@@ -151,10 +151,10 @@ async fn hostile_names_stay_text() {
 }
 
 #[tokio::test]
-async fn a_view_has_so_many_rows_however_many_tasks_there_are() {
+async fn view_row_count_is_bounded() {
     let server = Server::manager();
-    let made = server.post("/services/create", &spec("web", 10_000)).await;
-    made.expect(201);
+    let created = server.post("/services/create", &spec("web", 10_000)).await;
+    created.expect(201);
     let state = server.control.state();
     let web = state.find_service("web").unwrap();
     let nodes: Vec<NodeId> = (1000..1100).map(NodeId::from_bits).collect();
@@ -178,7 +178,7 @@ async fn a_view_has_so_many_rows_however_many_tasks_there_are() {
     let changes = (1..=10_000).map(|number| Change::CreateTask(new(number)));
     server.control.apply(Op::Plan(changes.collect()));
     assert_eq!(server.control.state().task_count(), 10_000);
-    let visitor = Visitor::with_role(&server, "viewer").await;
+    let visitor = UiClient::with_role(&server, "viewer").await;
     for (path, most) in [
         ("/page".to_owned(), 150),
         ("/page/nodes".to_owned(), 1100),
@@ -201,7 +201,7 @@ async fn a_view_has_so_many_rows_however_many_tasks_there_are() {
 #[tokio::test]
 async fn changes_are_pushed_to_viewers() {
     let (server, _) = with_web().await;
-    let visitor = Visitor::with_role(&server, "viewer").await;
+    let visitor = UiClient::with_role(&server, "viewer").await;
     let page = text(&visitor.get("/page/services/web").await.expect(200));
     let live = attribute(&page, "data-live=\"");
     let mut events = visitor.open(Request::get(live), "").await;
@@ -211,19 +211,19 @@ async fn changes_are_pushed_to_viewers() {
     let second = server
         .control
         .run_task(web, Slot::Replica(2), here, TaskState::Running);
-    let received = heard(&mut events, &format!("/page/tasks/{second}")).await;
+    let received = read_stream_until(&mut events, &format!("/page/tasks/{second}")).await;
     assert!(received.contains("event: part\ndata: {"), "{received}");
     server.stop().await;
 }
 
 #[tokio::test]
-async fn a_search_holds_also_for_what_changes_later() {
+async fn search_filter_applies_to_live_updates() {
     let (server, _) = with_web().await;
     server
         .post("/services/create", &spec("db", 1))
         .await
         .expect(201);
-    let visitor = Visitor::with_role(&server, "viewer").await;
+    let visitor = UiClient::with_role(&server, "viewer").await;
     let page = text(&visitor.get("/page/services?q=db").await.expect(200));
     let live = attribute(&page, "data-live=\"");
     let mut events = visitor.open(Request::get(live), "").await;
@@ -232,6 +232,6 @@ async fn a_search_holds_also_for_what_changes_later() {
     server
         .control
         .run_task(db, Slot::Replica(1), here, TaskState::Running);
-    let received = heard(&mut events, "1/1").await;
+    let received = read_stream_until(&mut events, "1/1").await;
     assert!(!received.contains("services/web"), "{received}");
 }

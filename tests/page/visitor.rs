@@ -11,9 +11,9 @@ use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::api::harness::{Answer, Server, WAIT_LIMIT, encoded};
+use crate::api::harness::{Server, TestResponse, WAIT_LIMIT, encoded};
 
-pub(super) struct Visitor {
+pub(super) struct UiClient {
     /// `127.0.0.1:PORT`
     pub(super) host: String,
     pub(super) cookie: Option<String>,
@@ -26,7 +26,7 @@ pub(crate) async fn link(server: &Server, role: &str, nanos: i64) -> String {
     opened.json()["Links"][0].as_str().unwrap().to_owned()
 }
 
-impl Visitor {
+impl UiClient {
     /// Returns a visitor who is not signed in yet, and the code from a sign-in link.
     pub(super) async fn invited(server: &Server, role: &str) -> (Self, String) {
         Self::invited_for(server, role, 3_600_000_000_000).await
@@ -56,7 +56,7 @@ impl Visitor {
     }
 
     /// Signs in with a code and stores the cookie.
-    pub(super) async fn enter(&mut self, code: &str) -> Answer {
+    pub(super) async fn enter(&mut self, code: &str) -> TestResponse {
         let entered = self.post("/page/login", &format!("code={code}")).await;
         let cookie = entered.headers.get("set-cookie");
         self.cookie = cookie.map(|cookie| {
@@ -66,18 +66,18 @@ impl Visitor {
         entered
     }
 
-    pub(super) async fn get(&self, path: &str) -> Answer {
-        self.ask(Request::get(path), "").await
+    pub(super) async fn get(&self, path: &str) -> TestResponse {
+        self.http_request(Request::get(path), "").await
     }
 
-    pub(super) async fn post(&self, path: &str, form: &str) -> Answer {
-        self.ask(Request::post(path), form).await
+    pub(super) async fn post(&self, path: &str, form: &str) -> TestResponse {
+        self.http_request(Request::post(path), form).await
     }
 
-    pub(super) async fn ask(&self, request: Builder, form: &str) -> Answer {
+    pub(super) async fn http_request(&self, request: Builder, form: &str) -> TestResponse {
         let (parts, body) = self.open(request, form).await.into_parts();
         let body = timeout(WAIT_LIMIT, body.collect()).await.unwrap().unwrap();
-        Answer {
+        TestResponse {
             status: parts.status,
             headers: parts.headers,
             body: body.to_bytes(),
@@ -127,17 +127,17 @@ pub(super) fn assert_shows(page: &str, texts: &[&str]) {
     }
 }
 
-pub(super) fn text(answer: &Answer) -> String {
-    String::from_utf8(answer.body.to_vec()).unwrap()
+pub(super) fn text(response: &TestResponse) -> String {
+    String::from_utf8(response.body.to_vec()).unwrap()
 }
 
 /// Reads an event stream until it contains `wanted`.
-pub(super) async fn heard(answer: &mut Response<Incoming>, wanted: &str) -> String {
-    assert_eq!(answer.headers()["content-type"], "text/event-stream");
+pub(super) async fn read_stream_until(response: &mut Response<Incoming>, expected: &str) -> String {
+    assert_eq!(response.headers()["content-type"], "text/event-stream");
     let mut received = String::new();
     let hear = async {
-        while !received.contains(wanted) {
-            let frame = answer.body_mut().frame().await.unwrap().unwrap();
+        while !received.contains(expected) {
+            let frame = response.body_mut().frame().await.unwrap().unwrap();
             received.push_str(&String::from_utf8_lossy(frame.data_ref().unwrap()));
         }
     };

@@ -11,7 +11,7 @@ use swarmr_state::objects::volume::{
 use testhosts::Local;
 
 use super::upgrade;
-use super::visitor::{Visitor, assert_shows, text};
+use super::visitor::{UiClient, assert_shows, text};
 use crate::api::harness::{Recorded, Server};
 
 const WORKER: NodeId = NodeId::from_bits(77);
@@ -48,7 +48,7 @@ fn with_volume() -> (Server, NodeId) {
 #[tokio::test]
 async fn a_move_is_previewed_followed_and_cancelled() {
     let (server, here) = with_volume();
-    let visitor = Visitor::with_role(&server, "operator").await;
+    let visitor = UiClient::with_role(&server, "operator").await;
     let moving = || server.control.state().volume_move("data").cloned();
     let path = format!("{PAGE}/move");
     let page = text(&visitor.get(&path).await.expect(200));
@@ -87,8 +87,8 @@ async fn a_move_is_previewed_followed_and_cancelled() {
 #[tokio::test]
 async fn viewers_find_volumes_but_cannot_move_or_download_them() {
     let (server, here) = with_volume();
-    let viewer = Visitor::with_role(&server, "viewer").await;
-    let operator = Visitor::with_role(&server, "operator").await;
+    let viewer = UiClient::with_role(&server, "viewer").await;
+    let operator = UiClient::with_role(&server, "operator").await;
     let found = viewer.get("/page/find?q=data").await.expect(303);
     assert_eq!(found.headers["location"], PAGE);
     let token = viewer.token().await;
@@ -119,7 +119,7 @@ async fn a_backup_is_downloaded_as_an_archive() {
     fs::write(file, &content).unwrap();
     let links = run("ui --role operator");
     let link = links.lines().find(|link| link.starts_with("http://"));
-    let (mut visitor, code) = Visitor::with_link(link.unwrap());
+    let (mut visitor, code) = UiClient::with_link(link.unwrap());
     visitor.enter(&code).await.expect(303);
     let path = format!("{PAGE}/backup");
     let token = visitor.token().await;

@@ -12,13 +12,13 @@ const EXIT_USAGE: i32 = 2;
 const EXIT_NOT_FOUND: i32 = 3;
 
 #[test]
-fn containers_of_another_host_are_at_hand_until_it_is_gone() {
+fn remote_containers_are_accessible_until_their_host_is_down() {
     let setup = Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr"));
     let hosts = Hosts::with_engines(&setup).unwrap();
-    at_hand(&hosts).unwrap();
+    check_remote_containers(&hosts).unwrap();
 }
 
-fn at_hand(hosts: &Hosts) -> Result<()> {
+fn check_remote_containers(hosts: &Hosts) -> Result<()> {
     hosts.each(|host| host.start_daemon(&[]))?;
     let manager = &hosts[0];
     let worker = &hosts[1];
@@ -46,8 +46,8 @@ fn at_hand(hosts: &Hosts) -> Result<()> {
     ])?;
     running(hosts, "clock", 2)?;
 
-    let ours = only(manager)?;
-    let theirs = only(worker)?;
+    let ours = only_container(manager)?;
+    let theirs = only_container(worker)?;
     let mut listed = Vec::new();
     eventually("both containers are listed", WAIT_LIMIT, || {
         let ids = docker(&["ps", "-q", "--no-trunc", "--filter", "name=clock"])?;
@@ -114,9 +114,9 @@ fn at_hand(hosts: &Hosts) -> Result<()> {
     let task = format!("clock.{}", worker.name());
     terminals(manager, &theirs, &task)?;
     files(manager, &task)?;
-    mounts::are_made_or_explained(manager)?;
+    mounts::check_mounts(manager)?;
     ports(manager, &task, &on_worker)?;
-    lives(hosts, &theirs)?;
+    check_lifecycle(hosts, &theirs)?;
     events(manager, &theirs)?;
     logs(hosts, &on_worker)
 }
@@ -256,7 +256,7 @@ fn ports(manager: &Host, task: &str, on_worker: &str) -> Result<()> {
 
 /// Attaches to, waits for, stops, kills and restarts a container on another host. The service
 /// replaces it each time.
-fn lives(hosts: &Hosts, container: &str) -> Result<()> {
+fn check_lifecycle(hosts: &Hosts, container: &str) -> Result<()> {
     let manager = &hosts[0];
     let worker = &hosts[1];
     let socket = "unix:///run/swarmr/docker.sock";
@@ -267,7 +267,7 @@ fn lives(hosts: &Hosts, container: &str) -> Result<()> {
     };
     let next = |previous: &str| {
         eventually("another container", WAIT_LIMIT, || {
-            let now = only(worker)?;
+            let now = only_container(worker)?;
             ensure!(now != previous, "still the previous container");
             Ok(now)
         })
@@ -359,7 +359,7 @@ fn logs(hosts: &Hosts, on_worker: &str) -> Result<()> {
 }
 
 /// Returns the full ID of the service's only container on a host.
-fn only(host: &Host) -> Result<String> {
+fn only_container(host: &Host) -> Result<String> {
     let containers = host.service_containers("clock")?;
     containers.into_iter().next().context("no container")
 }

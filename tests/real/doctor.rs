@@ -11,7 +11,7 @@ use testhosts::{Host, Hosts, IMAGE_WEB_1, eventually};
 
 use super::{WAIT_LIMIT, cluster, serve};
 
-const HELD: u16 = 8099;
+const OCCUPIED_PORT: u16 = 8099;
 /// For this long after a bridge appears, a node restores its iptables rules without recording a
 /// repair, because the engine displaces them while it writes its own.
 const ENGINE_WRITES_RULES_FOR: Duration = Duration::from_secs(10);
@@ -36,10 +36,10 @@ const DAMAGE: [(&str, &str); 5] = [
 #[test]
 fn external_changes_are_detected_and_repaired() {
     let hosts = cluster(2).unwrap();
-    mended(&hosts).unwrap();
+    check_repairs(&hosts).unwrap();
 }
 
-fn mended(hosts: &Hosts) -> Result<()> {
+fn check_repairs(hosts: &Hosts) -> Result<()> {
     serve(hosts, 4)?;
     eventually("the network matches the desired state", WAIT_LIMIT, || {
         let reports = doctor(&hosts[0], true)?;
@@ -60,8 +60,11 @@ fn mended(hosts: &Hosts) -> Result<()> {
     found.extend(parts(&before, "Mended"));
     for host in hosts.iter() {
         for (part, _) in DAMAGE {
-            let wanted = (host.name().to_owned(), part.to_owned());
-            ensure!(found.contains(&wanted), "{wanted:?} is not in {found:?}");
+            let expected = (host.name().to_owned(), part.to_owned());
+            ensure!(
+                found.contains(&expected),
+                "{expected:?} is not in {found:?}"
+            );
         }
     }
 
@@ -76,13 +79,13 @@ fn mended(hosts: &Hosts) -> Result<()> {
             ensure!(reply.status == 200, "{}: {}", host.name(), reply.status);
         }
     }
-    held(&hosts[0])
+    check_occupied_port(&hosts[0])
 }
 
 /// A port that another process holds is reported, and published once it is free.
-fn held(host: &Host) -> Result<()> {
-    let program = host.inside(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, HELD))?))?;
-    let publish = format!("{HELD}:80");
+fn check_occupied_port(host: &Host) -> Result<()> {
+    let program = host.inside(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, OCCUPIED_PORT))?))?;
+    let publish = format!("{OCCUPIED_PORT}:80");
     let create = [
         "service",
         "create",
@@ -95,15 +98,15 @@ fn held(host: &Host) -> Result<()> {
     host.swarmr(&[&create[..], &[&publish, IMAGE_WEB_1]].concat())?
         .ok()?;
     let found = doctor(host, true)?;
-    let wanted = (host.name().to_owned(), "port".to_owned());
-    ensure!(parts(&found, "Found").contains(&wanted), "{found:#}");
+    let expected = (host.name().to_owned(), "port".to_owned());
+    ensure!(parts(&found, "Found").contains(&expected), "{found:#}");
     drop(program);
     eventually("the port is published", WAIT_LIMIT, || {
         let reports = doctor(host, false)?;
         ensure!(parts(&reports, "Remaining").is_empty(), "{reports:#}");
         Ok(())
     })?;
-    let reply = host.get((host.address(), HELD), "/")?;
+    let reply = host.get((host.address(), OCCUPIED_PORT), "/")?;
     ensure!(reply.status == 200, "{}", reply.status);
     Ok(())
 }

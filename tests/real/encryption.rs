@@ -17,12 +17,12 @@ const CANARY: &str = "canary-in-the-clear";
 const ALL_PROTOCOLS: u16 = 3;
 
 #[test]
-fn containers_are_overheard_only_where_their_network_is_plain() {
+fn traffic_is_plaintext_only_on_unencrypted_networks() {
     let hosts = cluster(2).unwrap();
-    overheard(&hosts).unwrap();
+    check_captured_traffic(&hosts).unwrap();
 }
 
-fn overheard(hosts: &Hosts) -> Result<()> {
+fn check_captured_traffic(hosts: &Hosts) -> Result<()> {
     for (network, options) in [
         ("secret", &[][..]),
         // The control case: it shows that the capture can see plaintext.
@@ -41,7 +41,9 @@ fn overheard(hosts: &Hosts) -> Result<()> {
             running(hosts, &format!("{network}-{name}"), 2)?;
         }
         let capture = Capture::start(&hosts[0], hosts[1].address())?;
-        eventually("both tasks answer", WAIT_LIMIT, || talk(&hosts[0], network))?;
+        eventually("both tasks answer", WAIT_LIMIT, || {
+            send_canary(&hosts[0], network)
+        })?;
         let packets = capture.end();
         let readable = holds(&packets, CANARY);
         println!(
@@ -67,7 +69,7 @@ fn service(network: &str, name: &str, command: &[&'static str]) -> Vec<&'static 
 }
 
 /// Makes a container of `host` send the canary to every task.
-fn talk(host: &Host, network: &str) -> Result<()> {
+fn send_canary(host: &Host, network: &str) -> Result<()> {
     let tools = host.service_containers(&format!("{network}-tools"))?;
     let tools = tools
         .first()

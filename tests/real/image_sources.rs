@@ -14,14 +14,14 @@ use super::{WAIT_LIMIT, form};
 const CREATE: &str = "service create -q --mode global --stop-grace-period 1s --update-monitor 100ms \
                       --update-parallelism 0 --network host";
 
-struct Scene {
+struct Fixture {
     hosts: Hosts,
     registry: Registry,
     /// `private:1` in the registry.
     image: String,
 }
 
-impl Scene {
+impl Fixture {
     fn new() -> Result<Self> {
         let hosts = Hosts::new(&Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr")))?;
         let registry = Registry::start(&hosts[0], hosts[0].address())?;
@@ -107,124 +107,124 @@ fn printed(output: Output) -> Result<String> {
     Ok(output.ok()? + &errors)
 }
 
-fn scenario(steps: fn(&Scene) -> Result<()>) {
-    let scene = Scene::new().unwrap();
-    scene.hosts.explain(steps(&scene)).unwrap();
+fn scenario(steps: fn(&Fixture) -> Result<()>) {
+    let fixture = Fixture::new().unwrap();
+    fixture.hosts.explain(steps(&fixture)).unwrap();
 }
 
 #[test]
 fn local_builds_reach_all_hosts_and_are_not_replaced_by_the_registry() {
-    scenario(|scene| {
-        let image = &scene.image;
-        let first = &scene.hosts[0];
-        let third = &scene.hosts[2];
-        scene.publish(1)?;
+    scenario(|fixture| {
+        let image = &fixture.image;
+        let first = &fixture.hosts[0];
+        let third = &fixture.hosts[2];
+        fixture.publish(1)?;
         first.load_images(&image_archive()?)?;
-        Scene::build(first, image, "one")?;
-        let output = scene.docker(&format!("{CREATE} --name pinned {image}"))?;
+        Fixture::build(first, image, "one")?;
+        let output = fixture.docker(&format!("{CREATE} --name pinned {image}"))?;
         ensure!(output.contains("built or loaded on node h1"), "{output}");
-        scene.swarmr(&format!(
+        fixture.swarmr(&format!(
             "{CREATE} --name unpinned --no-resolve-image {image}"
         ))?;
-        scene.runs("pinned", "one")?;
-        scene.runs("unpinned", "one")?;
+        fixture.runs("pinned", "one")?;
+        fixture.runs("unpinned", "one")?;
 
-        Scene::build(first, image, "two")?;
-        scene.swarmr("service restart -q pinned")?;
-        scene.runs("pinned", "one")?;
+        Fixture::build(first, image, "two")?;
+        fixture.swarmr("service restart -q pinned")?;
+        fixture.runs("pinned", "one")?;
         for service in ["pinned", "unpinned"] {
-            scene.docker(&format!("service update -q --force {service}"))?;
-            scene.runs(service, "two")?;
+            fixture.docker(&format!("service update -q --force {service}"))?;
+            fixture.runs(service, "two")?;
         }
-        scene.swarmr("service rollback -q pinned")?;
-        scene.runs("pinned", "one")?;
+        fixture.swarmr("service rollback -q pinned")?;
+        fixture.runs("pinned", "one")?;
 
         // The other direction, from the classic store.
         third.load_images(&image_archive()?)?;
-        Scene::build(third, image, "three")?;
+        Fixture::build(third, image, "three")?;
         printed(third.swarmr(&words("service update -q --force pinned"))?)?;
-        scene.runs("pinned", "three")
+        fixture.runs("pinned", "three")
     });
 }
 
 #[test]
 fn tags_follow_the_registry_and_an_outage_is_reported() {
-    scenario(|scene| {
-        let image = &scene.image;
-        let file = scene.hosts[0].folder().join("stack.yml");
+    scenario(|fixture| {
+        let image = &fixture.image;
+        let file = fixture.hosts[0].folder().join("stack.yml");
         let stack = json!({"version": "3.8", "services": {"app": {"image": image,
             "stop_grace_period": "1s", "deploy": {"mode": "global",
             "update_config": {"parallelism": 0, "monitor": "100ms", "order": "stop-first"}}}}});
         fs::write(&file, stack.to_string())?;
         let deploy = format!("stack deploy -c {} s", file.display());
-        scene.publish(1)?;
-        scene.swarmr(&format!("{CREATE} --name pinned {image}"))?;
-        scene.docker(&format!(
+        fixture.publish(1)?;
+        fixture.swarmr(&format!("{CREATE} --name pinned {image}"))?;
+        fixture.docker(&format!(
             "{CREATE} --name unpinned --no-resolve-image {image}"
         ))?;
-        scene.swarmr(&deploy)?;
+        fixture.swarmr(&deploy)?;
         for service in ["pinned", "s_app"] {
-            let template = scene.template(service)?;
+            let template = fixture.template(service)?;
             ensure!(template.contains(r#""Architecture":"arm64""#), "{template}");
         }
 
-        let digest = scene.publish(2)?;
-        scene.swarmr("service update -q --force pinned")?;
-        scene.runs("pinned", "amd64-1")?;
-        scene.swarmr("service update -q --force unpinned")?;
-        scene.docker(&format!("service update -q --image {image} pinned"))?;
-        scene.docker(&deploy)?;
+        let digest = fixture.publish(2)?;
+        fixture.swarmr("service update -q --force pinned")?;
+        fixture.runs("pinned", "amd64-1")?;
+        fixture.swarmr("service update -q --force unpinned")?;
+        fixture.docker(&format!("service update -q --image {image} pinned"))?;
+        fixture.docker(&deploy)?;
         for service in ["pinned", "unpinned", "s_app"] {
-            scene.runs(service, "amd64-2")?;
+            fixture.runs(service, "amd64-2")?;
         }
 
-        scene.registry.fail();
+        fixture.registry.fail();
         let update = format!("service update -q --image {image} pinned");
         for output in [
-            scene.swarmr(&update)?,
-            scene.docker(&update)?,
-            scene.swarmr(&deploy)?,
-            scene.docker(&deploy)?,
+            fixture.swarmr(&update)?,
+            fixture.docker(&update)?,
+            fixture.swarmr(&deploy)?,
+            fixture.docker(&deploy)?,
         ] {
             ensure!(
                 output.contains(&format!("using {image}@{digest}")),
                 "{output}"
             );
         }
-        let output = scene.swarmr("service update -q --force unpinned")?;
+        let output = fixture.swarmr("service update -q --force unpinned")?;
         ensure!(
             output.contains(&format!("warning: cannot pull {image}, using")),
             "{output}"
         );
-        scene.runs("unpinned", "amd64-2")
+        fixture.runs("unpinned", "amd64-2")
     });
 }
 
 #[test]
 fn transfers_keep_the_registry_digest_and_respect_the_platform() {
-    scenario(|scene| {
-        let image = &scene.image;
-        let first = &scene.hosts[0];
+    scenario(|fixture| {
+        let image = &fixture.image;
+        let first = &fixture.hosts[0];
         let pull = |host: &Host, platform: &str| {
             let address = image.split('/').next().context("a registry")?;
             host.docker(&["login", "-u", "ann", "-p", "correct-horse", address])?
                 .ok()?;
             host.docker(&["pull", "--platform", platform, image])?.ok()
         };
-        scene.publish(1)?;
+        fixture.publish(1)?;
         pull(first, "linux/arm64")?;
-        scene.swarmr(&format!("{CREATE} --name web {image}"))?;
-        scene.runs("web", "amd64-1")?;
+        fixture.swarmr(&format!("{CREATE} --name web {image}"))?;
+        fixture.runs("web", "amd64-1")?;
 
-        let digest = scene.publish(2)?;
+        let digest = fixture.publish(2)?;
         pull(first, "linux/amd64")?;
-        scene.registry.fail();
-        scene.swarmr(&format!("service update -q --image {image}@{digest} web"))?;
-        scene.runs("web", "amd64-2")?;
+        fixture.registry.fail();
+        fixture.swarmr(&format!("service update -q --image {image}@{digest} web"))?;
+        fixture.runs("web", "amd64-2")?;
 
         // Only the third host's copy is left, and its daemon has to remember the digest.
-        scene.swarmr("service rm web")?;
-        for host in scene.hosts.iter().take(2) {
+        fixture.swarmr("service rm web")?;
+        for host in fixture.hosts.iter().take(2) {
             eventually("the images are removed", WAIT_LIMIT, || {
                 host.docker(&["image", "prune", "--all", "--force"])?.ok()?;
                 let left = host.docker(&["images", "--all", "--quiet"])?.ok()?;
@@ -232,9 +232,9 @@ fn transfers_keep_the_registry_digest_and_respect_the_platform() {
                 Ok(())
             })?;
         }
-        scene.hosts[2].stop_daemon()?;
-        scene.hosts[2].start_daemon(&[])?;
-        scene.swarmr(&format!("{CREATE} --name again {image}@{digest}"))?;
-        scene.runs("again", "amd64-2")
+        fixture.hosts[2].stop_daemon()?;
+        fixture.hosts[2].start_daemon(&[])?;
+        fixture.swarmr(&format!("{CREATE} --name again {image}@{digest}"))?;
+        fixture.runs("again", "amd64-2")
     });
 }

@@ -172,8 +172,8 @@ fn containers<'a>(
     for host in hosts {
         let listed = host.docker(&["ps", &filter, format])?.ok()?;
         let listed = listed.lines().filter_map(|line| line.split_once('|'));
-        let wanted = listed.filter(|(_, cluster)| (*cluster == "|") != ours);
-        found.extend(wanted.map(|(id, _)| id.to_owned()));
+        let expected = listed.filter(|(_, cluster)| (*cluster == "|") != ours);
+        found.extend(expected.map(|(id, _)| id.to_owned()));
     }
     Ok(found)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, eventually};
 
-use super::{WAIT_LIMIT, form, ports_answer, running, serve};
+use super::{WAIT_LIMIT, form, running, serve, wait_for_published_ports};
 
 /// Named commands that dump all host state that swarmr's networks modify. Values that change by
 /// themselves (handles, packet counters, ages) are omitted.
@@ -70,10 +70,10 @@ fn clean(host: &Host, before: &Dump) -> Result<()> {
 fn removed_networks_and_services_leave_nothing_behind() {
     let swarmr = env!("CARGO_BIN_EXE_swarmr");
     let hosts = Hosts::with_engines(&Setup::swarmr(2, swarmr)).unwrap();
-    nothing_is_left(&hosts).unwrap();
+    check_no_leaks(&hosts).unwrap();
 }
 
-fn nothing_is_left(hosts: &Hosts) -> Result<()> {
+fn check_no_leaks(hosts: &Hosts) -> Result<()> {
     let dumps = || hosts.iter().map(dump).collect::<Result<Vec<_>>>();
     let untouched = dumps()?;
     hosts.each(|host| host.start_daemon(&[]))?;
@@ -110,7 +110,7 @@ fn nothing_is_left(hosts: &Hosts) -> Result<()> {
     ])?;
     running(hosts, "web", 4)?;
     running(hosts, "shell", 4)?;
-    ports_answer(hosts)?;
+    wait_for_published_ports(hosts)?;
     for (host, before) in hosts.iter().zip(&formed) {
         let now = dump(host)?;
         for name in [

@@ -12,7 +12,7 @@ const HELD_BYTES: u64 = 60_000_000;
 #[test]
 fn cpu_and_memory_usage_is_visible_from_another_host() {
     let hosts = cluster(3).unwrap();
-    seen(&hosts).unwrap();
+    check_usage(&hosts).unwrap();
 }
 
 /// Creates a service with one task that is pinned to this host and runs `script`.
@@ -25,7 +25,7 @@ fn create(host: &Host, name: &str, flags: &[&str], script: &str) -> Result<()> {
     host.docker_on_swarmr(&words)?.ok().map(drop)
 }
 
-fn seen(hosts: &Hosts) -> Result<()> {
+fn check_usage(hosts: &Hosts) -> Result<()> {
     let here = &hosts[0];
     let burning = &hosts[1];
     let holding = &hosts[2];

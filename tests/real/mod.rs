@@ -78,7 +78,7 @@ fn form_with_one_manager(hosts: &Hosts) -> Result<()> {
         join_as(manager, host, "worker")?;
     }
     eventually("all nodes are ready", WAIT_LIMIT, || {
-        manager.swarmr_api()?.at_rest(hosts.iter().count(), 1)
+        manager.swarmr_api()?.ensure_stable(hosts.iter().count(), 1)
     })
 }
 
@@ -102,7 +102,7 @@ fn join_as(first: &Host, host: &Host, role: &str) -> Result<()> {
 }
 
 /// Lets a node keep its tasks while its daemon is away, however long a slow machine takes to bring that back.
-fn bear_restarts(manager: &Host) -> Result<()> {
+fn tolerate_daemon_restarts(manager: &Host) -> Result<()> {
     let words = ["update", "--dispatcher-heartbeat", "1m"];
     manager.swarmr(&words)?.ok().map(drop)
 }
@@ -149,9 +149,9 @@ fn recorded_as_running(manager: &Host, service: &str, count: usize) -> Result<()
 }
 
 /// Where the service's port is published, on those hosts that are wanted.
-fn published(hosts: &Hosts, wanted: impl Fn(&Host) -> bool) -> Vec<SocketAddr> {
-    let wanted = hosts.iter().filter(|host| wanted(host));
-    wanted
+fn published(hosts: &Hosts, expected: impl Fn(&Host) -> bool) -> Vec<SocketAddr> {
+    let expected = hosts.iter().filter(|host| expected(host));
+    expected
         .map(|host| SocketAddr::from((host.address(), WEB_PORT)))
         .collect()
 }
@@ -162,12 +162,12 @@ fn serve(hosts: &Hosts, replicas: usize) -> Result<()> {
     running(hosts, "web", replicas)?;
     Apps::new(hosts.iter(), 80).wait(replicas, WAIT_LIMIT)?;
     recorded_as_running(&hosts[0], "web", replicas)?;
-    ports_answer(hosts)
+    wait_for_published_ports(hosts)
 }
 
 /// Waits until `web` answers on every host. A task accepts connections before the nodes have added
 /// it to load balancing.
-fn ports_answer(hosts: &Hosts) -> Result<()> {
+fn wait_for_published_ports(hosts: &Hosts) -> Result<()> {
     for target in published(hosts, |_| true) {
         eventually("the published port answers", WAIT_LIMIT, || {
             hosts.client().get(target, "/", Duration::from_secs(2))
@@ -188,14 +188,17 @@ fn leader(hosts: &Hosts) -> Result<&Host> {
 /// A stream that is dense enough to meet a gap of milliseconds, and is being answered: a thousand requests a second,
 /// or what the machine carries. They take nearly all of two slow cores, and what fails in a queue that only grows
 /// says nothing about swarmr.
-fn dense_stream(hosts: &Hosts, wanted: impl Fn(&Host) -> bool) -> Result<Probe> {
-    let probe = Probe::start(hosts.client(), published(hosts, wanted), 1000)?.at_most_under_way(8);
-    eventually("requests are answered", WAIT_LIMIT, || all_answered(&probe))?;
+fn high_rate_probe(hosts: &Hosts, expected: impl Fn(&Host) -> bool) -> Result<Probe> {
+    let probe =
+        Probe::start(hosts.client(), published(hosts, expected), 1000)?.with_max_in_flight(8);
+    eventually("requests are answered", WAIT_LIMIT, || {
+        check_no_failed_requests(&probe)
+    })?;
     Ok(probe)
 }
 
 /// What was asked since the last look, none of which may have failed.
-fn all_answered(probe: &Probe) -> Result<Window> {
+fn check_no_failed_requests(probe: &Probe) -> Result<Window> {
     let window = probe.take()?;
     ensure!(window.sent > 0, "no request was sent");
     ensure!(window.failed == 0, "{window}");

@@ -15,16 +15,16 @@ fn create(host: &Host, name: &str, mounts: &[&str]) -> Result<()> {
     host.docker_on_swarmr(&words)?.ok().map(drop)
 }
 
-pub(super) fn are_made_or_explained(host: &Host) -> Result<()> {
+pub(super) fn check_mounts(host: &Host) -> Result<()> {
     let volume = "type=volume,source=data,target=/data,volume-driver=local,volume-opt=type=tmpfs,\
                   volume-opt=device=tmpfs,\"volume-opt=o=size={{.Task.Slot}}m,mode=0750\",volume-label=kind={{.Service.Name}},volume-nocopy";
     let scratch = "type=tmpfs,target=/scratch,tmpfs-size=2097152,tmpfs-mode=1700";
     let bind = "type=bind,source=/etc,target=/host,readonly,bind-propagation=private";
     create(host, "mounted", &[volume, scratch, bind])?;
-    let look =
+    let script =
         "set -e; cat /proc/mounts; busybox stat -c '%n %a' /data /scratch; cat /host/hostname";
     let seen = eventually("the container", WAIT_LIMIT, || {
-        host.swarmr(&["service", "exec", "mounted", "sh", "-c", look])?
+        host.swarmr(&["service", "exec", "mounted", "sh", "-c", script])?
             .ok()
     })?;
     let options = |target: &str| {
@@ -55,8 +55,8 @@ pub(super) fn are_made_or_explained(host: &Host) -> Result<()> {
     ];
     eventually("the reason", WAIT_LIMIT, || {
         let errors = host.docker_on_swarmr(&errors)?.ok()?;
-        let wanted = "bind mount source /srv/nowhere does not exist on this node";
-        ensure!(errors.contains(wanted), "{errors}");
+        let expected = "bind mount source /srv/nowhere does not exist on this node";
+        ensure!(errors.contains(expected), "{errors}");
         Ok(())
     })?;
     for service in ["mounted", "lost"] {

@@ -11,14 +11,14 @@ const MTU: u16 = 1400;
 const SENT: &str = "1000000";
 
 #[test]
-fn large_transfers_pass_a_wire_that_loses_large_packets() {
+fn large_transfers_survive_an_mtu_black_hole() {
     let setup = Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr"));
     let hosts = Hosts::with_engines(&setup).unwrap();
-    transferred(&hosts).unwrap();
+    check_large_transfers(&hosts).unwrap();
 }
 
-fn transferred(hosts: &Hosts) -> Result<()> {
-    hosts.each(|host| host.narrow_link(MTU))?;
+fn check_large_transfers(hosts: &Hosts) -> Result<()> {
+    hosts.each(|host| host.limit_link_mtu(MTU))?;
     hosts.each(|host| host.start_daemon(&[]))?;
     form(hosts)?;
     for (network, encrypted) in [("sealed", "encrypted=true"), ("plain", "encrypted=false")] {

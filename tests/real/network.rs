@@ -10,10 +10,10 @@ use super::{WAIT_LIMIT, cluster, running};
 #[test]
 fn a_service_is_reached_by_name_by_address_and_on_every_host() {
     let hosts = cluster(3).unwrap();
-    reached(&hosts).unwrap();
+    check_reachability(&hosts).unwrap();
 }
 
-fn reached(hosts: &Hosts) -> Result<()> {
+fn check_reachability(hosts: &Hosts) -> Result<()> {
     let docker = |words: &[&str]| hosts[1].docker_on_swarmr(words)?.ok();
     docker(&["network", "create", "-d", "overlay", "app"])?;
     docker(&[

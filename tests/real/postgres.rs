@@ -25,7 +25,7 @@ while :; do
     sleep 0.1
 done"#;
 
-struct Scene<'a> {
+struct Fixture<'a> {
     hosts: &'a Hosts,
     out: &'a Path,
 }
@@ -34,14 +34,14 @@ struct Scene<'a> {
 fn no_committed_row_is_ever_missing() {
     let hosts = cluster(3).unwrap();
     let out = tempfile::tempdir().unwrap();
-    let scene = Scene {
+    let fixture = Fixture {
         hosts: &hosts,
         out: out.path(),
     };
-    hosts.explain(scene.run()).unwrap();
+    hosts.explain(fixture.run()).unwrap();
 }
 
-impl Scene<'_> {
+impl Fixture<'_> {
     fn run(&self) -> Result<()> {
         let home = &self.hosts[1];
         let target = &self.hosts[2];

@@ -82,7 +82,7 @@ fn search(hosts: &Hosts) -> Result<()> {
         .docker_on_swarmr(&[&words[..], &[IMAGE_TOOLS, "sleep", "1000000"]].concat())?
         .ok()?;
     running(hosts, "app", 1)?;
-    let container = has_it(worker)?;
+    let container = check_secret_mounted(worker)?;
 
     // Verify that the search finds plaintext. Managers store the secret only in encrypted form.
     let written = manager.path("/var/lib/swarmr/canary")?;
@@ -105,7 +105,10 @@ fn search(hosts: &Hosts) -> Result<()> {
     // The file survives a daemon restart, as its container does.
     worker.kill_daemon()?;
     worker.start_daemon(&[])?;
-    ensure!(has_it(worker)? == container, "the container is replaced");
+    ensure!(
+        check_secret_mounted(worker)? == container,
+        "the container is replaced"
+    );
 
     manager.docker_on_swarmr(&["service", "rm", "app"])?.ok()?;
     eventually("it is gone with the task", WAIT_LIMIT, || {
@@ -119,7 +122,7 @@ fn search(hosts: &Hosts) -> Result<()> {
 
 /// Checks that the host's container can read the secret from memory that is never swapped, and
 /// returns its ID.
-fn has_it(host: &Host) -> Result<String> {
+fn check_secret_mounted(host: &Host) -> Result<String> {
     let containers = host.service_containers("app")?;
     let container = containers.first().context("no container")?;
     let read = host.docker(&["exec", container, "cat", "/run/secrets/db"])?;

@@ -17,7 +17,7 @@ const ONE_ADDRESS: u16 = 8082;
 const HEADER: u16 = 8083;
 
 #[test]
-fn servers_see_who_calls_them() {
+fn servers_see_the_client_address() {
     let hosts = cluster_with_one_manager(2).unwrap();
     seen(&hosts).unwrap();
 }
@@ -71,7 +71,7 @@ fn by_service_address(hosts: &Hosts) -> Result<()> {
                 ensure!(seen.len() == 2, "so far {seen:?}");
                 Ok(())
             })?;
-            tell("service address", &seen);
+            print_client_addresses("service address", &seen);
             ensure!(
                 seen.values().all(|client| *client == ours),
                 "{family} from {ours}: {seen:?}"
@@ -105,7 +105,7 @@ fn by_published_port(hosts: &Hosts) -> Result<()> {
                         Ok(())
                     },
                 )?;
-                tell(&format!("published port of {service}"), &seen);
+                print_client_addresses(&format!("published port of {service}"), &seen);
             }
         }
     }
@@ -201,7 +201,7 @@ fn by_a_header(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-fn tell(what: &str, seen: &BTreeMap<bool, IpAddr>) {
+fn print_client_addresses(what: &str, seen: &BTreeMap<bool, IpAddr>) {
     for (same, client) in seen {
         let place = if *same { "same host" } else { "other host" };
         println!("{what}, {place}: {client}");

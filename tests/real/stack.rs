@@ -50,10 +50,10 @@ services:
 #[test]
 fn keys_have_their_effect_in_containers() {
     let hosts = cluster(1).unwrap();
-    look(&hosts).unwrap();
+    check_containers(&hosts).unwrap();
 }
 
-fn look(hosts: &Hosts) -> Result<()> {
+fn check_containers(hosts: &Hosts) -> Result<()> {
     let host = &hosts[0];
     let file = host.path("/root/stack.yml")?;
     fs::create_dir_all(file.parent().context("a folder")?)?;

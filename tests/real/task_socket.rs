@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use testhosts::http::Api;
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, eventually};
 
-use super::{WAIT_LIMIT, bear_restarts, init, join_as, running};
+use super::{WAIT_LIMIT, init, join_as, running, tolerate_daemon_restarts};
 
-const USUAL: &str = "/var/run/docker.sock";
-const OWN: &str = "/run/swarmr/docker.sock";
+const ENGINE_SOCKET: &str = "/var/run/docker.sock";
+const SWARMR_SOCKET: &str = "/run/swarmr/docker.sock";
 const TASK_SOCKETS: &str = "/run/swarmr/docker.sock.tasks";
 /// Where the containers have their socket.
 const INSIDE: &str = "/run/docker.sock";
@@ -75,12 +75,22 @@ fn gets_the_cluster(hosts: &Hosts) -> Result<()> {
     hosts.each(|host| host.start_daemon(&[]))?;
     init(manager)?;
     join_as(manager, worker, "worker")?;
-    manager.sh(&format!("chown 0:4321 {USUAL}"))?.ok()?;
+    manager.sh(&format!("chown 0:4321 {ENGINE_SOCKET}"))?.ok()?;
     let on_manager = "--constraint node.role==manager";
-    let warnings = create(manager, "agent", &format!("{USUAL},ro"), "--mode global")?;
+    let warnings = create(
+        manager,
+        "agent",
+        &format!("{ENGINE_SOCKET},ro"),
+        "--mode global",
+    )?;
     ensure!(!warnings.contains("docker.sock"), "{warnings}");
-    create(manager, "own", OWN, on_manager)?;
-    create(manager, "bare", &format!("{USUAL},bare-engine"), on_manager)?;
+    create(manager, "own", SWARMR_SOCKET, on_manager)?;
+    create(
+        manager,
+        "bare",
+        &format!("{ENGINE_SOCKET},bare-engine"),
+        on_manager,
+    )?;
     let agent = container(manager, "agent")?;
     let remote = container(worker, "agent")?;
     let own = container(manager, "own")?;
@@ -149,10 +159,10 @@ fn survive_restarts(hosts: &Hosts) -> Result<()> {
     let host = &hosts[0];
     host.start_daemon(&[])?;
     init(host)?;
-    bear_restarts(host)?;
-    create(host, "usual", &format!("{USUAL},ro"), "--read-only")?;
-    create(host, "own", OWN, "")?;
-    let volume = format!("/var{OWN}:{INSIDE}");
+    tolerate_daemon_restarts(host)?;
+    create(host, "usual", &format!("{ENGINE_SOCKET},ro"), "--read-only")?;
+    create(host, "own", SWARMR_SOCKET, "")?;
+    let volume = format!("/var{SWARMR_SOCKET}:{INSIDE}");
     let standalone = host
         .docker(&["run", "-d", "-v", &volume, IMAGE_TOOLS])?
         .ok()?;
@@ -196,7 +206,7 @@ fn survive_restarts(hosts: &Hosts) -> Result<()> {
     host.power_on()?;
     host.start_engine()?;
     // What an engine leaves that starts a container with "-v" before the daemon runs.
-    fs::create_dir_all(host.path(OWN)?)?;
+    fs::create_dir_all(host.path(SWARMR_SOCKET)?)?;
     host.start_daemon(&[])?;
     running(hosts, "usual", 1)?;
     sees_the_cluster(host, &container(host, "usual")?).context("after a reboot")
@@ -211,15 +221,15 @@ fn alongside_swarm_new_tasks_get_the_bare_engine_and_running_ones_are_kept() {
 fn alongside_swarm(host: &Host) -> Result<()> {
     host.start_daemon(&["--alongside-swarm"])?;
     init(host)?;
-    bear_restarts(host)?;
-    let warnings = create(host, "before", USUAL, "")?;
+    tolerate_daemon_restarts(host)?;
+    let warnings = create(host, "before", ENGINE_SOCKET, "")?;
     ensure!(warnings.contains("--alongside-swarm"), "{warnings}");
     let before = container(host, "before")?;
     sees_the_bare_engine(host, &before)?;
 
     host.stop_daemon()?;
     host.start_daemon(&[])?;
-    create(host, "after", USUAL, "")?;
+    create(host, "after", ENGINE_SOCKET, "")?;
     sees_the_cluster(host, &container(host, "after")?)?;
     ensure!(container(host, "before")? == before, "it was recreated");
     sees_the_bare_engine(host, &before)

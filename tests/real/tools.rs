@@ -7,7 +7,10 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, Probe, WEB_PORT, eventually};
 
-use super::{RATE, WAIT_LIMIT, all_answered, bear_restarts, cluster, published, running};
+use super::{
+    RATE, WAIT_LIMIT, check_no_failed_requests, cluster, published, running,
+    tolerate_daemon_restarts,
+};
 
 const TRAEFIK: &str = include_str!("tools/traefik.yml");
 
@@ -88,7 +91,7 @@ fn traefik_loses_no_request_in_an_update_or_a_daemon_restart() {
 
 fn traefik(hosts: &Hosts) -> Result<()> {
     let host = &hosts[0];
-    bear_restarts(host)?;
+    tolerate_daemon_restarts(host)?;
     let archive = script("build-traefik-image", &[])?;
     let import = [
         "import",
@@ -128,7 +131,10 @@ fn traefik(hosts: &Hosts) -> Result<()> {
     ];
     host.swarmr(&update)?.ok()?;
     serves("/", "2")?;
-    println!("update: {}", all_answered(&probe).context("in the update")?);
+    println!(
+        "update: {}",
+        check_no_failed_requests(&probe).context("in the update")?
+    );
 
     host.stop_daemon()?;
     // Traefik must keep its routes when it polls in vain.
@@ -153,7 +159,7 @@ fn traefik(hosts: &Hosts) -> Result<()> {
     serves("/late", "1")?;
     println!(
         "restart: {}",
-        all_answered(&probe).context("in the restart")?
+        check_no_failed_requests(&probe).context("in the restart")?
     );
     ensure!(
         host.service_containers("edge_traefik")? == proxy,

@@ -11,7 +11,7 @@ use testhosts::{Host, Hosts, Output, Setup, eventually};
 pub(super) use super::engine::Application;
 use super::engine::Engine;
 use super::workload::quote;
-use crate::cluster::look::{SOON, list, text};
+use crate::cluster::look::{WAIT_LIMIT, list, text};
 
 pub(super) const HOSTS: usize = 3;
 pub(super) const STATE_DIR: &str = "/var/lib/swarmr";
@@ -96,17 +96,17 @@ impl Cluster {
         cluster
             .run(
                 &format!("swarmr init --advertise-addr {address} --daemon-timeout 5s"),
-                SOON,
+                WAIT_LIMIT,
             )?
             .ok()?;
         (1..HOSTS).try_for_each(|host| cluster.join(host))?;
         cluster.wait_for_nodes()?;
         eventually(
             "the cluster has the format level of the Kubernetes API",
-            SOON,
+            WAIT_LIMIT,
             || {
                 cluster
-                    .run("swarmr kubeconfig && swarmr backup key >key", SOON)?
+                    .run("swarmr kubeconfig && swarmr backup key >key", WAIT_LIMIT)?
                     .ok()
             },
         )?;
@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     fn join(&self, host: usize) -> Result<()> {
-        let token = self.run("swarmr join-token -q worker", SOON)?.ok()?;
+        let token = self.run("swarmr join-token -q worker", WAIT_LIMIT)?.ok()?;
         let manager = format!("{}:2377", self.hosts[0].address());
         self.hosts[host]
             .swarmr(&["join", "--token", &token, &manager])?
@@ -124,11 +124,11 @@ impl Cluster {
 
     pub(super) fn rejoin(&self, host: usize) -> Result<()> {
         let name = self.hosts[host].name();
-        eventually("the node leaves", SOON, || {
-            self.run_on(host, "swarmr leave --force", SOON)?.ok()
+        eventually("the node leaves", WAIT_LIMIT, || {
+            self.run_on(host, "swarmr leave --force", WAIT_LIMIT)?.ok()
         })?;
-        eventually("the node is removed", SOON, || {
-            self.run(&format!("swarmr node rm --force {name}"), SOON)?
+        eventually("the node is removed", WAIT_LIMIT, || {
+            self.run(&format!("swarmr node rm --force {name}"), WAIT_LIMIT)?
                 .ok()
         })?;
         self.join(host)?;
@@ -177,7 +177,7 @@ impl Cluster {
     }
 
     pub(super) fn wait_for_nodes(&self) -> Result<()> {
-        eventually("all nodes are ready", SOON, || {
+        eventually("all nodes are ready", WAIT_LIMIT, || {
             let nodes = self.nodes()?;
             let states: Vec<String> = nodes.iter().map(|it| text(it, "/Status/State")).collect();
             ensure!(states == ["ready"; HOSTS], "they are {states:?}");
@@ -197,7 +197,7 @@ impl Cluster {
         let address = host.address();
         self.run(
             &format!("swarmr restore --key-file key --advertise-addr {address} cluster.backup"),
-            SOON,
+            WAIT_LIMIT,
         )
     }
 
@@ -254,7 +254,7 @@ fn shell(host: &Host, script: &str) -> Result<()> {
 
 /// Shrinks a tmpfs until `free_kib` are left. That is retried, because its content may grow meanwhile.
 fn shrink_disk(host: &Host, disk: &str, free_kib: u64) -> Result<()> {
-    eventually("the disk shrinks", SOON, || {
+    eventually("the disk shrinks", WAIT_LIMIT, || {
         // The size 0 would mean no limit.
         let size = format!("$(( $(df -k --output=used {disk} | tail -n 1) + {free_kib} + 1 ))k");
         shell(host, &format!("mount -o remount,size={size} {disk}"))

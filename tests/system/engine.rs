@@ -103,7 +103,7 @@ impl Engine {
 
     pub(super) fn start_daemon(self, host: &Host) -> Result<()> {
         match self {
-            Self::Fake => host.start_daemon_alone(&[]),
+            Self::Fake => host.start_fake_daemon(&[]),
             Self::Docker => host.start_daemon(&[]),
         }
     }

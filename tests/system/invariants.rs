@@ -10,7 +10,7 @@ use super::engine::{Container, FIND_ROWS, Rows, parse_rows};
 use super::model::{Desired, Model, Violation};
 use super::run::Run;
 use super::workload::Workload;
-use crate::cluster::look::{SOON, text};
+use crate::cluster::look::{WAIT_LIMIT, text};
 
 impl Run {
     /// Writes a row through every running container, and checks what the current tasks see.
@@ -19,8 +19,8 @@ impl Run {
             let model = &self.models[&workload];
             // Users wait a moment for their application. In a calm cluster, they wait until it answers.
             let time_limit = match model.desired {
-                Desired::Running if self.is_calm && !model.may_wait => self.patience(),
-                Desired::Running => self.patience() / 20,
+                Desired::Running if self.is_undisturbed && !model.may_wait => self.step_timeout(),
+                Desired::Running => self.step_timeout() / 20,
                 _ => std::time::Duration::ZERO,
             };
             let written = eventually("the workload answers", time_limit, || {
@@ -150,18 +150,22 @@ impl Run {
             let Some(condition) = fault.condition() else {
                 continue;
             };
-            let reported = eventually(&format!("h{} reports {fault:?}", host + 1), SOON, || {
-                // A step may have deleted files since the disk was filled.
-                if !fault.is_of_engine() {
-                    self.cluster.inject(*fault, *host)?;
-                }
-                let node = self.cluster.get(&format!("/nodes/h{}", host + 1))?;
-                let conditions = node["Swarmr"]["Conditions"].to_string();
-                ensure!(conditions.contains(condition), "it has {conditions}");
-                Ok(())
-            });
+            let reported = eventually(
+                &format!("h{} reports {fault:?}", host + 1),
+                WAIT_LIMIT,
+                || {
+                    // A step may have deleted files since the disk was filled.
+                    if !fault.is_of_engine() {
+                        self.cluster.inject(*fault, *host)?;
+                    }
+                    let node = self.cluster.get(&format!("/nodes/h{}", host + 1))?;
+                    let conditions = node["Swarmr"]["Conditions"].to_string();
+                    ensure!(conditions.contains(condition), "it has {conditions}");
+                    Ok(())
+                },
+            );
             reported.context(Violation::FalseHealth)?;
-            let status = self.cluster.run("swarmr status", SOON)?.stdout;
+            let status = self.cluster.run("swarmr status", WAIT_LIMIT)?.stdout;
             if status.contains("The cluster is healthy") {
                 return Err(Violation::FalseHealth).context(format!("{fault:?} on h{}", host + 1));
             }
@@ -178,7 +182,7 @@ impl Run {
                 self.check_backup(backup.workload, &backup.before, &parse_rows(&output.stdout))?;
             }
         }
-        let is_idle = eventually("all nodes work, and no volume moves", SOON, || {
+        let is_idle = eventually("all nodes work, and no volume moves", WAIT_LIMIT, || {
             self.cluster.wait_for_nodes()?;
             if self
                 .cluster
@@ -187,7 +191,7 @@ impl Run {
                 .any(|it| text(it, "/Spec/Availability") != "active")
             {
                 self.cluster
-                    .run("swarmr node activate h1 h2 h3", SOON)?
+                    .run("swarmr node activate h1 h2 h3", WAIT_LIMIT)?
                     .ok()?;
             }
             for node in self.cluster.nodes()? {
@@ -202,7 +206,7 @@ impl Run {
         });
         is_idle.context(Violation::NotConverged)?;
         for workload in self.workloads() {
-            let converged = eventually("it converges", SOON, || self.convergence(workload));
+            let converged = eventually("it converges", WAIT_LIMIT, || self.convergence(workload));
             let is_running = converged.context(Violation::NotConverged)??;
             let model = self.model(workload);
             if is_running {
@@ -212,7 +216,7 @@ impl Run {
                 model.may_wait &= workload == Workload::Replica;
             }
         }
-        self.is_calm = true;
+        self.is_undisturbed = true;
         Ok(())
     }
 
@@ -229,7 +233,7 @@ impl Run {
             Ok(None) => {}
             result => return Ok(result.map(|_| true)),
         }
-        let status = self.cluster.run("swarmr status", SOON)?.stdout;
+        let status = self.cluster.run("swarmr status", WAIT_LIMIT)?.stdout;
         if status.contains("The cluster is healthy") {
             return Err(Violation::FalseHealth).context(format!("{workload:?} does not answer"));
         }
@@ -237,7 +241,7 @@ impl Run {
             "swarmr service ps --no-trunc --format '{{{{.Error}}}}' {}",
             workload.service()
         );
-        let reasons = self.cluster.run(&script, SOON)?.stdout;
+        let reasons = self.cluster.run(&script, WAIT_LIMIT)?.stdout;
         let has_reason = ["volume", "claim"]
             .iter()
             .any(|word| reasons.contains(word));
@@ -265,7 +269,7 @@ impl Run {
             {
                 continue;
             }
-            let found = eventually("all rows are found", SOON / 3, || {
+            let found = eventually("all rows are found", WAIT_LIMIT / 3, || {
                 self.search(workload, &mut missing)
             });
             found.context(Violation::DataLost)?;

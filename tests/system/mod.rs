@@ -29,7 +29,7 @@ use self::model::Violation;
 use self::run::Run;
 use self::shrink::shrink;
 use self::step::{Action, Step, generate, parse_script, script};
-use crate::cluster::look::SOON;
+use crate::cluster::look::WAIT_LIMIT;
 
 const STEPS: usize = 30;
 
@@ -153,16 +153,17 @@ impl Harness {
 
     fn run(&self, steps: &[Step]) -> Option<Failure> {
         let mut details = String::new();
-        let mut play = || -> Result<()> {
+        let mut run_steps = || -> Result<()> {
             let mut run = Run::new(Cluster::start(&self.swarmr, self.engine, &self.kubectl)?)?;
-            run.play(steps).inspect_err(|_| details = describe(&run))?;
+            run.run_steps(steps)
+                .inspect_err(|_| details = describe(&run))?;
             let mut successes = self.successes.lock().unwrap();
             for action in run.effective {
                 *successes.entry(action).or_default() += 1;
             }
             Ok(())
         };
-        let error = play().err()?;
+        let error = run_steps().err()?;
         Some(Failure {
             violation: error.downcast_ref().copied(),
             summary: format!("{error:#}"),
@@ -175,7 +176,7 @@ fn describe(run: &Run) -> String {
     let script = "swarmr volume ls; swarmr volume ls --deleted; swarmr status; swarmr service ls -q | xargs -r swarmr service ps --no-trunc";
     let state = run
         .cluster
-        .run(script, SOON / 6)
+        .run(script, WAIT_LIMIT / 6)
         .map(|it| it.stdout)
         .unwrap_or_default();
     let logs: String = run.cluster.hosts.iter().map(|host| host.logs(12)).collect();

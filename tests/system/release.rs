@@ -14,7 +14,7 @@ use super::engine::{Engine, POSTGRES_IMAGE};
 use super::model::Violation;
 use super::run::Run;
 use super::workload::quote;
-use crate::cluster::look::{SOON, text};
+use crate::cluster::look::{WAIT_LIMIT, text};
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -77,12 +77,12 @@ impl Run {
     /// throughout, and that the exit code and the release that serves afterwards are right.
     pub(super) fn ship(&mut self, releases: &[ReleaseKind]) -> Result<()> {
         let is_active = |node: &Value| text(node, "/Spec/Availability") == "active";
-        let is_calm = self.is_calm
+        let is_undisturbed = self.is_undisturbed
             && self
                 .cluster
                 .nodes()
                 .is_ok_and(|it| it.iter().all(is_active));
-        if !is_calm {
+        if !is_undisturbed {
             for release in releases {
                 let script = self.deploy_script(*release, "--detach");
                 self.command(&script)?;
@@ -92,7 +92,7 @@ impl Run {
         let serving = self.last_release + 1;
         let script = self.deploy_script(ReleaseKind::Good, "");
         self.cluster
-            .run(&script, 2 * SOON)?
+            .run(&script, 2 * WAIT_LIMIT)?
             .ok()
             .context(Violation::Refused)?;
         self.wait_for_release(serving)?;
@@ -104,7 +104,7 @@ impl Run {
             .collect();
         scripts.push(self.deploy_script(*last, ""));
         let (output, failures) = while_probing(&self.cluster, || {
-            self.cluster.run(&scripts.join("; "), 2 * SOON)
+            self.cluster.run(&scripts.join("; "), 2 * WAIT_LIMIT)
         });
         let output: Output = output?;
         self.note(&format!(
@@ -136,7 +136,7 @@ impl Run {
     }
 
     fn wait_for_release(&self, number: u32) -> Result<()> {
-        let serves = eventually(&format!("release {number} serves"), SOON, || {
+        let serves = eventually(&format!("release {number} serves"), WAIT_LIMIT, || {
             let seen = probe(&self.cluster)?;
             ensure!(seen == number.to_string(), "release {seen} does");
             Ok(())
@@ -170,7 +170,7 @@ fn probe(cluster: &Cluster) -> Result<String> {
         return cluster
             .run(
                 "curl -fsS --noproxy '*' -m 10 -H 'Host: site.test' http://127.0.0.1/",
-                SOON,
+                WAIT_LIMIT,
             )?
             .ok();
     }

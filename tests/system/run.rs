@@ -14,7 +14,7 @@ use super::model::{Desired, Model, Violation};
 use super::release::ReleaseKind;
 use super::step::{Action, Step};
 use super::workload::Workload;
-use crate::cluster::look::{SOON, text};
+use crate::cluster::look::{WAIT_LIMIT, text};
 
 /// Exit codes of `swarmr` for a usage error, an unknown object and a conflict.
 const REFUSALS: [i32; 3] = [2, 3, 4];
@@ -26,7 +26,7 @@ pub(super) struct Run {
     pub(super) models: BTreeMap<Workload, Model>,
     pub(super) faults: Vec<(Fault, usize)>,
     /// Whether there was no fault and no overlapping operation since the cluster last settled.
-    pub(super) is_calm: bool,
+    pub(super) is_undisturbed: bool,
     /// Unset for a release that deletes data at once.
     pub(super) can_undelete: bool,
     pub(super) last_row: u32,
@@ -64,12 +64,12 @@ impl Run {
     pub(super) fn new(cluster: Cluster) -> Result<Self> {
         Ok(Self {
             can_undelete: cluster
-                .run("swarmr volume undelete --help", SOON)?
+                .run("swarmr volume undelete --help", WAIT_LIMIT)?
                 .succeeded(),
             cluster,
             models: BTreeMap::new(),
             faults: Vec::new(),
-            is_calm: true,
+            is_undisturbed: true,
             last_row: 0,
             last_release: 0,
             slow_backups: Vec::new(),
@@ -82,7 +82,7 @@ impl Run {
         })
     }
 
-    pub(super) fn play(&mut self, steps: &[Step]) -> Result<()> {
+    pub(super) fn run_steps(&mut self, steps: &[Step]) -> Result<()> {
         for step in steps {
             self.note(&step.to_string());
             self.has_succeeded = false;
@@ -110,7 +110,7 @@ impl Run {
     }
 
     /// Returns how long a step may take. An impatient client is one more fault.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn step_timeout(&self) -> Duration {
         let seconds = if self.faults.is_empty() { 10 } else { 3 };
         Duration::from_secs(
             seconds
@@ -127,7 +127,7 @@ impl Run {
     }
 
     fn command_on(&mut self, host: usize, script: &str) -> Result<Output> {
-        let output = self.cluster.run_on(host, script, self.patience())?;
+        let output = self.cluster.run_on(host, script, self.step_timeout())?;
         let error = output.stderr.trim().replace('\n', " ");
         self.note(&format!(
             "    exit {}: {error:.400}",
@@ -137,7 +137,7 @@ impl Run {
         ensure!(!is_mistyped || !self.can_undelete, "{output}");
         self.has_succeeded |= output.succeeded();
         if !output.succeeded() && !is_refusal(&output) {
-            self.is_calm = false;
+            self.is_undisturbed = false;
         }
         Ok(output)
     }
@@ -270,7 +270,7 @@ impl Run {
         }
         // Users wait for the tasks to end before they go on, at least for a moment.
         if output.succeeded() {
-            let _ = eventually("the tasks end", self.patience() / 5, || {
+            let _ = eventually("the tasks end", self.step_timeout() / 5, || {
                 self.check_stopped(workload)
             });
         }
@@ -280,9 +280,9 @@ impl Run {
     fn move_volume(&mut self, workload: Workload, flags: &str, node: &str) -> Result<()> {
         let volume = workload.volume();
         let is_detached = flags == "-d";
-        let was_calm = self.is_calm;
-        self.excuse_replica();
-        self.is_calm &= !is_detached;
+        let was_calm = self.is_undisturbed;
+        self.allow_replica_to_wait();
+        self.is_undisturbed &= !is_detached;
         let output = self.command(&format!("swarmr volume move {flags} {volume} {node}"))?;
         // A move that does not end in a calm cluster is suspect, so check before other steps excuse it.
         if was_calm && output.code == Some(KILLED) {
@@ -300,16 +300,16 @@ impl Run {
     }
 
     /// Unless both replicas run, a move can take one to the node of the other, and one must then wait.
-    fn excuse_replica(&mut self) {
-        let is_calm = self.is_calm;
+    fn allow_replica_to_wait(&mut self) {
+        let is_undisturbed = self.is_undisturbed;
         if let Some(model) = self.models.get_mut(&Workload::Replica) {
-            model.may_wait |= !is_calm || model.desired != Desired::Running;
+            model.may_wait |= !is_undisturbed || model.desired != Desired::Running;
         }
     }
 
     fn change_node(&mut self, script: &str) -> Result<()> {
-        self.is_calm = false;
-        self.excuse_replica();
+        self.is_undisturbed = false;
+        self.allow_replica_to_wait();
         self.command(script).map(drop)
     }
 
@@ -349,7 +349,7 @@ impl Run {
         if !flags.is_empty() && !is_protected {
             self.model(workload).recoverable.clear();
         }
-        if output.succeeded() && is_protected && self.is_calm {
+        if output.succeeded() && is_protected && self.is_undisturbed {
             return Err(Violation::FalseSuccess)
                 .context(format!("volume {volume} was removed while in use"));
         }
@@ -370,7 +370,7 @@ impl Run {
                 model.has_pending_change |= !output.succeeded() && !is_refusal(&output);
             }
             // A node that is cut off may not know of the volume's latest user.
-            model.may_wait |= !self.is_calm && host != 0;
+            model.may_wait |= !self.is_undisturbed && host != 0;
             if !self.can_undelete {
                 model.recoverable = &model.recoverable & &model.visible;
             }
@@ -396,7 +396,7 @@ impl Run {
                 model.recoverable.clear();
             }
         }
-        let _ = eventually("the tasks end", self.patience() / 5, || {
+        let _ = eventually("the tasks end", self.step_timeout() / 5, || {
             self.check_stopped(workload)
         });
         Ok(())
@@ -404,7 +404,7 @@ impl Run {
 
     fn back_up(&mut self, workload: Workload, flag: &str) -> Result<()> {
         let volume = workload.volume();
-        let is_sound = self.is_calm && self.write(workload, 1)?.is_some();
+        let is_sound = self.is_undisturbed && self.write(workload, 1)?.is_some();
         let before = self.model(workload).clone();
         let output = self.command(&format!(
             "swarmr volume backup {flag} {volume} -o new.tar && mv new.tar {volume}.tar && {FIND_ROWS} <{volume}.tar"
@@ -433,14 +433,14 @@ impl Run {
             "swarmr volume backup {flag} {} | {{ dd bs=512 count=1 status=none; sleep 2; cat; }} | {FIND_ROWS}",
             workload.volume()
         );
-        let mut command = self.cluster.command(0, &script, SOON / 2)?;
+        let mut command = self.cluster.command(0, &script, WAIT_LIMIT / 2)?;
         let backup = SlowBackup {
             workload,
             before: self.model(workload).clone(),
             client: thread::spawn(move || Output::of(&mut command)),
         };
         self.slow_backups.push(backup);
-        self.is_calm = false;
+        self.is_undisturbed = false;
         thread::sleep(Duration::from_millis(200));
         Ok(())
     }
@@ -450,7 +450,7 @@ impl Run {
             return Ok(());
         };
         let volume = workload.volume();
-        let is_sound = self.is_calm && !self.model(workload).may_wait;
+        let is_sound = self.is_undisturbed && !self.model(workload).may_wait;
         let is_bound = self
             .volume(workload)
             .is_ok_and(|it| !text(&it, "/Node").is_empty());
@@ -503,7 +503,7 @@ impl Run {
             model.has_claim = saved.has_claim;
             model.may_wait = true;
         }
-        self.is_calm = false;
+        self.is_undisturbed = false;
         Ok(())
     }
 
@@ -511,7 +511,7 @@ impl Run {
         // A manager that is behind the others would lose commands that have succeeded.
         self.settle()?;
         self.command("swarmr recover --yes")?;
-        self.is_calm = false;
+        self.is_undisturbed = false;
         for model in self.models.values_mut() {
             model.may_wait = true;
         }
@@ -531,7 +531,7 @@ impl Run {
         {
             return Ok(());
         }
-        self.is_calm = false;
+        self.is_undisturbed = false;
         self.faults.push((fault, host));
         self.cluster.inject(fault, host)
     }

@@ -33,25 +33,25 @@ const VIPS: u32 = 0x0a10_0000;
 fn main() -> ExitCode {
     let json = std::env::args().any(|it| it == "--json");
     let mut lab = Lab::new(1);
-    let space = lab.hosts[0].space.clone();
-    ip(&space, &format!("link add {BRIDGE} type bridge"));
-    ip(&space, &format!("addr add 10.0.0.1/8 dev {BRIDGE}"));
-    ip(&space, &format!("link set {BRIDGE} up"));
+    let netns = lab.hosts[0].netns.clone();
+    ip(&netns, &format!("link add {BRIDGE} type bridge"));
+    ip(&netns, &format!("addr add 10.0.0.1/8 dev {BRIDGE}"));
+    ip(&netns, &format!("link set {BRIDGE} up"));
     let client = container(&mut lab, 2);
     let server = container(&mut lab, SERVER & 0xff_ffff);
     for last in 1..BACKENDS {
         let address = Ipv4Addr::from(SERVER + last);
         ip(&server, &format!("addr add {address}/8 dev eth0"));
     }
-    let mut want = want();
+    let mut desired = desired();
     let start = Instant::now();
-    lab.hosts[0].apply(want.clone());
+    lab.hosts[0].apply(desired.clone());
     let load = start.elapsed();
     serve(&server);
 
     let mut rows = Vec::new();
     rows.push(("full_load", load.as_secs_f64(), "s"));
-    let (changes, settled) = changes(&mut lab, &mut want);
+    let (changes, settled) = changes(&mut lab, &mut desired);
     rows.push(("endpoint_change_p50", millis(&changes, 50), "ms"));
     rows.push(("endpoint_change_p99", millis(&changes, 99), "ms"));
     rows.push(("endpoint_settled_p99", millis(&settled, 99), "ms"));
@@ -78,14 +78,14 @@ fn main() -> ExitCode {
 
 fn container(lab: &mut Lab, offset: u32) -> String {
     let address = Ipv4Addr::from(0x0a00_0000 + offset);
-    let space = lab.add_container(0, &[(BRIDGE, address)]);
-    ip(&space, &format!("addr add {address}/8 dev eth0"));
-    space
+    let netns = lab.add_container(0, &[(BRIDGE, address)]);
+    ip(&netns, &format!("addr add {address}/8 dev eth0"));
+    netns
 }
 
 /// Returns all services with all their backends on one network. Only the first service's backends
 /// exist.
-fn want() -> DesiredState {
+fn desired() -> DesiredState {
     let vips: Vec<DesiredVip> = (0..SERVICES)
         .map(|service| DesiredVip {
             name: format!("service-{service} on bench"),
@@ -130,18 +130,18 @@ fn want() -> DesiredState {
 
 /// Removes and restores endpoints of services across the table. Returns the times until the rules
 /// are updated, and the times until conntrack cleanup is done.
-fn changes(lab: &mut Lab, want: &mut DesiredState) -> (Vec<Duration>, Vec<Duration>) {
+fn changes(lab: &mut Lab, desired: &mut DesiredState) -> (Vec<Duration>, Vec<Duration>) {
     let mut times = Vec::new();
     let mut settled = Vec::new();
     for change in 0..CHANGES {
         let service = 1 + (change / 2).wrapping_mul(7919) % (SERVICES - 1);
         let at = usize::try_from(service).unwrap_or(0);
-        let backends = &mut want.balance.vips[at].backends;
+        let backends = &mut desired.balance.vips[at].backends;
         match change % 2 {
             0 => drop(backends.remove(3)),
             _ => backends.insert(3, Ipv4Addr::from(SERVER + service * BACKENDS + 3)),
         }
-        let next = want.clone();
+        let next = desired.clone();
         let start = Instant::now();
         times.push(lab.hosts[0].apply(next));
         settled.push(start.elapsed());
@@ -149,8 +149,8 @@ fn changes(lab: &mut Lab, want: &mut DesiredState) -> (Vec<Duration>, Vec<Durati
     (times, settled)
 }
 
-fn serve(space: &str) {
-    let listener = inside(space, || {
+fn serve(netns: &str) {
+    let listener = inside(netns, || {
         TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).expect("the server's port is free")
     });
     // The backlog of the standard library is enough for one client.

@@ -84,11 +84,11 @@ impl Activator {
             }
         }
         self.asleep.send_if_modified(|known| {
-            let news = known != asleep;
-            if news {
+            let changed = known != asleep;
+            if changed {
                 known.clone_from(asleep);
             }
-            news
+            changed
         });
     }
 
@@ -198,15 +198,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_so_many_wait_for_one_service() {
+    async fn waiting_connections_are_limited_per_service() {
         let activator = Activator::default();
         activator.set_asleep(&BTreeSet::from([SERVICE]));
-        let come = |service| Caller::new(&activator, service);
-        let waiting: Vec<_> = std::iter::from_fn(|| come(SERVICE)).collect();
+        let new_caller = |service| Caller::new(&activator, service);
+        let waiting: Vec<_> = std::iter::from_fn(|| new_caller(SERVICE)).collect();
         assert_eq!(waiting.len(), MAX_WAITING);
         let refused = activator.wait(SERVICE).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
-        assert!(come(Ipv4Addr::UNSPECIFIED).is_some());
+        assert!(new_caller(Ipv4Addr::UNSPECIFIED).is_some());
         drop(waiting);
         assert_eq!(activator.called(), BTreeSet::new());
     }

@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn they_are_a_set() {
+    fn addresses_behave_as_a_set() {
         assert_eq!(some(&[3, 1, 3, 2]), some(&[1, 2, 3]));
         let odd = some(&[1, 3, 5]);
         assert!(odd.contains(Ipv4Addr::new(10, 0, 1, 3)));

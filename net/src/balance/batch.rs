@@ -29,11 +29,11 @@ const LIST_ELEMENTS: u16 = 3;
 const ELEMENT: u16 = 1;
 const ELEMENT_KEY: u16 = 1;
 const ELEMENT_VALUE: u16 = 2;
-const ELEMENT_NOTE: u16 = 6;
+const ELEMENT_USERDATA: u16 = 6;
 const VALUE: u16 = 1;
 const NESTED: u16 = 0x8000;
 /// Type of a comment in the user data that `nft` attaches to an element.
-const NOTE_COMMENT: u8 = 0;
+const USERDATA_COMMENT: u8 = 0;
 const GENERATION_ID: u16 = 1;
 
 /// Sizes of the netlink header and of the netfilter header that follows it.
@@ -50,7 +50,7 @@ pub(super) struct Batch {
 
 /// The kernel's response to a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum NetlinkResponse {
     /// Acknowledges the edit with this sequence number.
     Done(u32),
     /// The kernel's error number.
@@ -132,10 +132,10 @@ fn contents<A: Address>(body: &mut Vec<u8>, element: &Element<A>) {
     if let Some(comment) = element.comment() {
         // The length fits in a byte because the caller truncates the comment.
         let length = u8::try_from(comment.len() + 1).unwrap_or(u8::MAX);
-        let mut note = vec![NOTE_COMMENT, length];
+        let mut note = vec![USERDATA_COMMENT, length];
         note.extend(comment.as_bytes());
         note.push(0);
-        attribute(body, ELEMENT_NOTE, &note);
+        attribute(body, ELEMENT_USERDATA, &note);
     }
 }
 
@@ -182,7 +182,7 @@ fn attribute(bytes: &mut Vec<u8>, kind: u16, value: &[u8]) {
 }
 
 /// Parses the responses in a datagram from the kernel, skipping truncated ones.
-pub(super) fn answers(datagram: &[u8]) -> Vec<Answer> {
+pub(super) fn answers(datagram: &[u8]) -> Vec<NetlinkResponse> {
     let mut answers = Vec::new();
     let mut rest = datagram;
     while let Some(length) = number(rest, 0).and_then(|it| usize::try_from(it).ok()) {
@@ -190,21 +190,21 @@ pub(super) fn answers(datagram: &[u8]) -> Vec<Answer> {
             break;
         }
         let (message, following) = rest.split_at(length);
-        answers.extend(answer(message));
+        answers.extend(parse_response(message));
         let padding = length.next_multiple_of(4) - length;
         rest = following.get(padding..).unwrap_or_default();
     }
     answers
 }
 
-fn answer(message: &[u8]) -> Option<Answer> {
+fn parse_response(message: &[u8]) -> Option<NetlinkResponse> {
     let kind = u16::from_ne_bytes(message.get(4..6)?.try_into().ok()?);
     match kind {
         NLMSG_ERROR => {
             let code = i32::from_ne_bytes(message.get(16..20)?.try_into().ok()?);
             Some(match code {
-                0 => Answer::Done(number(message, 8)?),
-                code => Answer::Error(-code),
+                0 => NetlinkResponse::Done(number(message, 8)?),
+                code => NetlinkResponse::Error(-code),
             })
         }
         NEW_GENERATION => {
@@ -214,7 +214,7 @@ fn answer(message: &[u8]) -> Option<Answer> {
                 let kind = u16::from_ne_bytes(attributes.get(2..4)?.try_into().ok()?);
                 if kind == GENERATION_ID {
                     let value = attributes.get(4..8)?.try_into().ok()?;
-                    return Some(Answer::Generation(u32::from_be_bytes(value)));
+                    return Some(NetlinkResponse::Generation(u32::from_be_bytes(value)));
                 }
                 let length = usize::from(length).max(4).next_multiple_of(4);
                 attributes = attributes.get(length..)?;
@@ -278,15 +278,15 @@ mod tests {
         let mut error = Vec::new();
         message(&mut error, NLMSG_ERROR, 0, 7, (0, 0), |_| {});
         // The error number takes the position of the netfilter header.
-        assert_eq!(answers(&error), [Answer::Done(7)]);
+        assert_eq!(answers(&error), [NetlinkResponse::Done(7)]);
         error[16..20].copy_from_slice(&(-2_i32).to_ne_bytes());
-        assert_eq!(answers(&error), [Answer::Error(2)]);
+        assert_eq!(answers(&error), [NetlinkResponse::Error(2)]);
         let mut generation = Vec::new();
         message(&mut generation, NEW_GENERATION, 0, 0, (0, 0), |body| {
             attribute(body, 9, &[1]);
             attribute(body, GENERATION_ID, &77_u32.to_be_bytes());
         });
-        assert_eq!(answers(&generation), [Answer::Generation(77)]);
+        assert_eq!(answers(&generation), [NetlinkResponse::Generation(77)]);
         assert_eq!(answers(&generation[..20]), []);
         assert_eq!(answers(&[1, 2, 3]), []);
     }

@@ -27,7 +27,7 @@ impl PortBinding {
     }
 
     /// Returns whether the binding accepts connections over `family`.
-    pub(super) fn speaks(&self, family: Family) -> bool {
+    pub(super) fn accepts_family(&self, family: Family) -> bool {
         self.host_ip
             .is_none_or(|ip| ip.is_ipv4() == (family == Family::V4))
     }

@@ -11,7 +11,7 @@ use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use socket2::SockRef;
 use thiserror::Error;
 
-use super::conntrack_message::{Answer, Flow, answers, delete, dump, get};
+use super::conntrack_message::{Flow, NetlinkResponse, answers, delete, dump, get};
 use super::{Addresses, Protocol, UdpTargets};
 use crate::overlay::Range;
 
@@ -317,13 +317,13 @@ fn exchange(
         received.map_err(ConntrackError::Socket)?;
         for answer in answers(&datagram) {
             match answer {
-                Answer::Flow(flow) => take(flow),
-                Answer::Done => return Ok(()),
-                Answer::Error(code) => {
+                NetlinkResponse::Flow(flow) => take(flow),
+                NetlinkResponse::Done => return Ok(()),
+                NetlinkResponse::Error(code) => {
                     let error = io::Error::from_raw_os_error(code);
                     return Err(ConntrackError::Refused(error));
                 }
-                Answer::Other => {}
+                NetlinkResponse::Other => {}
             }
         }
     }
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_that_is_no_more_has_no_connections() {
+    fn removed_network_flows_are_deleted() {
         let gone = Flows::Of(vec![range()]);
         let host = IpAddr::from([192, 0, 2, 1]);
         let covers = |source, asked: IpAddr, answers: IpAddr| {
@@ -375,7 +375,7 @@ mod tests {
     /// Each case has a flow's destination and backend, whether it was answered, and the expected
     /// outcome.
     #[test]
-    fn connections_end_with_what_they_lead_to() {
+    fn flows_are_deleted_with_their_backend() {
         use FlowAction::{Ends, Stays, Waits};
         let ranges = [range()];
         let ports = BTreeSet::from([(Protocol::Tcp, 8080)]);

@@ -87,7 +87,7 @@ impl Flow {
 
 /// One parsed netlink message of a response.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum NetlinkResponse {
     Flow(Flow),
     /// The end of a dump, or an acknowledgement.
     Done,
@@ -104,15 +104,15 @@ pub(super) fn dump() -> Vec<u8> {
 
 /// Encodes a request for the current state of one entry.
 pub(super) fn get(flow: &Flow) -> Vec<u8> {
-    about(CONNTRACK_GET, flow)
+    flow_request(CONNTRACK_GET, flow)
 }
 
 /// Encodes a request to delete one entry.
 pub(super) fn delete(flow: &Flow) -> Vec<u8> {
-    about(CONNTRACK_DELETE, flow)
+    flow_request(CONNTRACK_DELETE, flow)
 }
 
-fn about(kind: u16, flow: &Flow) -> Vec<u8> {
+fn flow_request(kind: u16, flow: &Flow) -> Vec<u8> {
     let family = match flow.asked {
         IpAddr::V4(_) => FAMILY_V4,
         IpAddr::V6(_) => FAMILY_V6,
@@ -135,7 +135,7 @@ fn message(kind: u16, flags: u16, family: u8, attributes: &[u8]) -> Vec<u8> {
 }
 
 /// Splits a datagram into its messages.
-pub(super) fn answers(datagram: &[u8]) -> Vec<Answer> {
+pub(super) fn answers(datagram: &[u8]) -> Vec<NetlinkResponse> {
     let mut found = Vec::new();
     let mut rest = datagram;
     while let Some(length) = number::<4>(rest, 0).map(u32::from_ne_bytes) {
@@ -149,20 +149,20 @@ pub(super) fn answers(datagram: &[u8]) -> Vec<Answer> {
     found
 }
 
-fn answer(message: &[u8]) -> Answer {
+fn answer(message: &[u8]) -> NetlinkResponse {
     match number(message, 4).map(u16::from_ne_bytes) {
-        Some(NLMSG_DONE) => Answer::Done,
+        Some(NLMSG_DONE) => NetlinkResponse::Done,
         Some(NLMSG_ERROR) => match number(message, HEADER_BYTES).map(i32::from_ne_bytes) {
-            Some(0) => Answer::Done,
-            code => Answer::Error(code.unwrap_or(0).saturating_abs()),
+            Some(0) => NetlinkResponse::Done,
+            code => NetlinkResponse::Error(code.unwrap_or(0).saturating_abs()),
         },
         Some(CONNTRACK_NEW) => {
             let attributes = message.get(HEADER_BYTES + NETFILTER_BYTES..);
             attributes
                 .and_then(flow)
-                .map_or(Answer::Other, Answer::Flow)
+                .map_or(NetlinkResponse::Other, NetlinkResponse::Flow)
         }
-        _ => Answer::Other,
+        _ => NetlinkResponse::Other,
     }
 }
 
@@ -283,7 +283,7 @@ mod tests {
     fn a_balanced_connection_is_read_and_deleted_by_its_key() {
         let (bytes, key) = example();
         let found = answers(&bytes);
-        let [Answer::Flow(flow)] = found.as_slice() else {
+        let [NetlinkResponse::Flow(flow)] = found.as_slice() else {
             panic!("one connection was encoded");
         };
         assert_eq!(flow.source, IpAddr::from([10, 0, 1, 11]));
@@ -306,7 +306,7 @@ mod tests {
         let reply = attribute(2 | 0x8000, &tuple(ip(21), ip(11)));
         let all = [original, reply].concat();
         let found = answers(&message(CONNTRACK_NEW, 0, FAMILY_V6, &all));
-        let [Answer::Flow(flow)] = found.as_slice() else {
+        let [NetlinkResponse::Flow(flow)] = found.as_slice() else {
             panic!("one connection was encoded");
         };
         let ends = [flow.source, flow.asked, flow.answers];
@@ -320,12 +320,12 @@ mod tests {
         let done = message(NLMSG_DONE, 0, FAMILY_ANY, &[]);
         let found = answers(&[bytes.clone(), bytes, done].concat());
         assert_eq!(found.len(), 3);
-        assert_eq!(found[2], Answer::Done);
+        assert_eq!(found[2], NetlinkResponse::Done);
     }
 
     proptest! {
         #[test]
-        fn no_bytes_break_the_reader(
+        fn parser_never_panics_on_arbitrary_bytes(
             bytes in prop::collection::vec(any::<u8>(), 0..200),
             cut in 0_usize..200,
         ) {

@@ -198,10 +198,10 @@ impl DesiredBalancing {
             let Some(network) = networks.find(|it| it.subnet.contains(vip.address)) else {
                 continue;
             };
-            let doors = network.both(vip.address);
+            let vip_addresses = network.both(vip.address);
             desired
                 .doors
-                .extend(doors.map(|endpoint| (endpoint, vip.address)));
+                .extend(vip_addresses.map(|endpoint| (endpoint, vip.address)));
             if vip.backends.is_empty() {
                 desired.asleep.insert(vip.address);
             }
@@ -222,7 +222,7 @@ impl DesiredBalancing {
 
     /// Returns the published ports whose connections end at this host, always or while their service
     /// is scaled to zero.
-    pub(crate) fn ever_relayed(&self) -> BTreeSet<PortBinding> {
+    pub(crate) fn possibly_relayed_ports(&self) -> BTreeSet<PortBinding> {
         let relayed = self.published.iter().filter(|port| {
             let wakes = port.protocol == Protocol::Tcp && self.waking.contains(&port.service);
             port.proxy.is_some() || wakes || self.is_relayed(port)
@@ -256,7 +256,7 @@ impl DesiredBalancing {
     }
 
     /// Returns whether some address in `before.held` is missing from `self.held`.
-    pub(crate) fn holds_less(&self, before: &Self) -> bool {
+    pub(crate) fn releases_held_address(&self, before: &Self) -> bool {
         self.held != before.held && !before.held.is_subset(&self.held)
     }
 }

@@ -8,7 +8,7 @@ use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use socket2::SockRef;
 
 use super::Address;
-use super::batch::{Answer, Batch, answers, batch, generation};
+use super::batch::{Batch, NetlinkResponse, answers, batch, generation};
 use super::element::Edit;
 
 /// Receive buffer size, larger than any response from the kernel.
@@ -27,7 +27,7 @@ impl Edits {
     /// Applies the edits atomically and returns the nftables generation before and after.
     pub(super) async fn apply<A: Address>(&mut self, edits: &[Edit<A>]) -> io::Result<(u32, u32)> {
         let batch = batch(edits);
-        self.talk(move |socket| {
+        self.with_socket(move |socket| {
             let before = count(socket)?;
             send_batch(socket, &batch)?;
             Ok((before, count(socket)?))
@@ -37,17 +37,17 @@ impl Edits {
 
     /// Returns the nftables generation, which counts the changes made by any process.
     pub(super) async fn generation(&mut self) -> io::Result<u32> {
-        self.talk(count).await
+        self.with_socket(count).await
     }
 
     /// Runs `work` on a blocking thread, because the kernel may make it wait for another writer. An
     /// error discards the socket, so that the next call cannot read a late response.
-    async fn talk<T: Send + 'static>(
+    async fn with_socket<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&Socket) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let socket = self.socket.take();
-        let talking = tokio::task::spawn_blocking(move || {
+        let task = tokio::task::spawn_blocking(move || {
             let socket = match socket {
                 Some(socket) => socket,
                 None => open()?,
@@ -55,7 +55,7 @@ impl Edits {
             let result = work(&socket)?;
             io::Result::Ok((result, socket))
         });
-        let (result, socket) = talking.await.map_err(io::Error::other)??;
+        let (result, socket) = task.await.map_err(io::Error::other)??;
         self.socket = Some(socket);
         Ok(result)
     }
@@ -73,9 +73,9 @@ fn count(socket: &Socket) -> io::Result<u32> {
     loop {
         for answer in receive(socket)? {
             match answer {
-                Answer::Generation(count) => return Ok(count),
-                Answer::Error(code) => return Err(io::Error::from_raw_os_error(code)),
-                Answer::Done(_) => {}
+                NetlinkResponse::Generation(count) => return Ok(count),
+                NetlinkResponse::Error(code) => return Err(io::Error::from_raw_os_error(code)),
+                NetlinkResponse::Done(_) => {}
             }
         }
     }
@@ -86,15 +86,15 @@ fn send_batch(socket: &Socket, batch: &Batch) -> io::Result<()> {
     loop {
         for answer in receive(socket)? {
             match answer {
-                Answer::Done(number) if number == batch.last => return Ok(()),
-                Answer::Error(code) => return Err(io::Error::from_raw_os_error(code)),
-                Answer::Done(_) | Answer::Generation(_) => {}
+                NetlinkResponse::Done(number) if number == batch.last => return Ok(()),
+                NetlinkResponse::Error(code) => return Err(io::Error::from_raw_os_error(code)),
+                NetlinkResponse::Done(_) | NetlinkResponse::Generation(_) => {}
             }
         }
     }
 }
 
-fn receive(socket: &Socket) -> io::Result<Vec<Answer>> {
+fn receive(socket: &Socket) -> io::Result<Vec<NetlinkResponse>> {
     let mut datagram = Vec::with_capacity(DATAGRAM_BYTES);
     socket.recv(&mut datagram, 0)?;
     Ok(answers(&datagram))

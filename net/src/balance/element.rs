@@ -14,7 +14,7 @@ use super::family::{Address, Family};
 pub(super) struct Class {
     /// Whether a client always gets the same slot.
     pub(super) sticky: bool,
-    pub(super) places: u32,
+    pub(super) slots: u32,
 }
 
 /// The key by which ports are matched.
@@ -45,7 +45,7 @@ pub(super) enum Set {
     /// Maps a published port and a slot to a container and its port.
     PortBackends(Scope),
     /// Containers that may be picked as the backend of their own connection (hairpin).
-    OwnCalls,
+    Hairpin,
 }
 
 /// An element of one of the sets or maps.
@@ -98,7 +98,7 @@ pub(super) enum Edit<A> {
 impl Set {
     /// Returns the type clause of the set's declaration.
     pub(super) fn kind(self, family: Family) -> String {
-        let ip = family.word();
+        let ip = family.nft_keyword();
         let address = family.kind();
         match self {
             Self::VipAddresses | Self::Services(_) => format!("type {address}"),
@@ -113,7 +113,7 @@ impl Set {
                 let key = scope.key(ip);
                 format!("typeof {key} . numgen inc mod 2 : {ip} daddr . th dport")
             }
-            Self::OwnCalls => format!("type {address} . {address}"),
+            Self::Hairpin => format!("type {address} . {address}"),
         }
     }
 }
@@ -127,7 +127,7 @@ impl fmt::Display for Set {
             Self::Held(scope) => write!(f, "held{scope}"),
             Self::Ports(scope, class) => write!(f, "ports{scope}_{class}"),
             Self::PortBackends(scope) => write!(f, "port_backends{scope}"),
-            Self::OwnCalls => f.write_str("self"),
+            Self::Hairpin => f.write_str("self"),
         }
     }
 }
@@ -163,7 +163,7 @@ impl fmt::Display for Scope {
 impl fmt::Display for Class {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sticky = if self.sticky { "sticky_" } else { "" };
-        write!(f, "{sticky}{}", self.places)
+        write!(f, "{sticky}{}", self.slots)
     }
 }
 
@@ -178,7 +178,7 @@ impl<A: Address> Element<A> {
             Self::PortBackend { port, .. } => Set::PortBackends(Scope::of(port)),
             Self::VipPort { class, .. } => Set::Ports(Scope::Vip, *class),
             Self::VipPortBackend { .. } => Set::PortBackends(Scope::Vip),
-            Self::OwnCall(_) => Set::OwnCalls,
+            Self::OwnCall(_) => Set::Hairpin,
         }
     }
 

@@ -48,7 +48,7 @@ impl fmt::Display for Family {
 
 impl Family {
     /// Returns the nftables keyword for the family and for its IP header.
-    pub(super) const fn word(self) -> &'static str {
+    pub(super) const fn nft_keyword(self) -> &'static str {
         match self {
             Self::V4 => "ip",
             Self::V6 => "ip6",

@@ -24,7 +24,7 @@ pub(super) fn add_filters<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut 
 /// Over IPv4 that packet is refused. Over IPv6 it is left to the relay.
 fn add_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let family = ruleset.family;
-    let ip = family.word();
+    let ip = family.nft_keyword();
     let mut input = input_head(side);
     input.extend([
         format!("{ip} daddr @gateways goto overlay_input"),
@@ -53,7 +53,7 @@ fn add_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
 /// the address's own network and from the host itself.
 fn add_overlay_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let family = ruleset.family;
-    let ip = family.word();
+    let ip = family.nft_keyword();
     let icmp = icmp(family);
     let accept = accept_own_service();
     let overlay = [
@@ -83,7 +83,7 @@ fn add_overlay_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Rules
 /// VIPs.
 fn add_host_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let family = ruleset.family;
-    let ip = family.word();
+    let ip = family.nft_keyword();
     let accept = accept_own_service();
     let reject = format!("reject with {} type admin-prohibited", icmp(family));
     let mut rules = Vec::new();
@@ -135,7 +135,7 @@ fn add_forward<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
 pub(super) fn through_vip(family: Family) -> String {
     format!(
         "ct status dnat ct original {} daddr @vip_addresses",
-        family.word()
+        family.nft_keyword()
     )
 }
 

@@ -83,7 +83,7 @@ impl Listing {
     ) -> Vec<String> {
         let rules: usize = frame.chains.values().map(|chain| chain.rules.len()).sum();
         let blocks = frame.chains.len() + frame.collections.len();
-        let mut wanted: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        let mut expected: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for element in elements {
             let mut text = element.key();
             if let Some(value) = element.value() {
@@ -91,7 +91,7 @@ impl Listing {
                 text.push_str(&value);
             }
             let set = element.set().to_string();
-            wanted.entry(set).or_default().insert(text);
+            expected.entry(set).or_default().insert(text);
         }
         let mut found = Vec::new();
         for (kind, observed, desired) in [
@@ -107,7 +107,7 @@ impl Listing {
         let none = BTreeSet::new();
         for (name, collection) in &frame.collections {
             let observed = self.elements.get(name).unwrap_or(&none);
-            let desired = wanted.get(name).unwrap_or(&none);
+            let desired = expected.get(name).unwrap_or(&none);
             let (lacking, unexpected) = match collection.elements.len() {
                 0 => (
                     desired.difference(observed).count(),
@@ -161,15 +161,16 @@ mod tests {
         frame
     }
 
-    fn elements(lasts: &[u8]) -> Vec<Element<Ipv4Addr>> {
+    fn elements(last_octets: &[u8]) -> Vec<Element<Ipv4Addr>> {
         let address = |last: &u8| Element::VipAddress(Ipv4Addr::new(10, 0, 1, *last));
-        lasts.iter().map(address).collect()
+        last_octets.iter().map(address).collect()
     }
 
     #[test]
-    fn a_listing_with_a_rule_or_an_element_less_is_not_like_it() {
+    fn missing_rule_or_element_is_a_difference() {
         let listing = Listing::read(PRINTED);
-        let differences = |lasts: &[u8]| listing.differences(&frame(), &elements(lasts));
+        let differences =
+            |last_octets: &[u8]| listing.differences(&frame(), &elements(last_octets));
         assert_eq!(differences(&[100, 101]), [""; 0]);
         let missing = |set: &str, lacking: u8, unexpected: u8| {
             format!("restore {set}: {lacking} elements are missing, {unexpected} are unexpected")

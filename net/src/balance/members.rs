@@ -13,7 +13,7 @@ pub(super) fn add_dispatch<A: Address>(
     segments: &[Segment<A>],
     ruleset: &mut Ruleset,
 ) -> String {
-    let ip = ruleset.family.word();
+    let ip = ruleset.family.nft_keyword();
     let mut by_bridge = Collection::new("type ifname : verdict");
     for segment in segments {
         let name = format!("{target}_{}", segment.vni);

@@ -59,9 +59,9 @@ pub(super) struct Nft<A> {
 #[derive(Debug)]
 struct AppliedState<A> {
     frame: Ruleset,
-    places: BackendSlots<A>,
+    slots: BackendSlots<A>,
     /// The chains as `nft` printed them, once they have been listed.
-    seen: Option<String>,
+    baseline: Option<String>,
     /// The nftables generation at which the table was last known to be correct.
     generation: Option<u32>,
 }
@@ -82,7 +82,7 @@ impl<A: Address> Nft<A> {
     /// rules or the new ones.
     pub(super) async fn put(&mut self, side: &FamilyInputs<'_, A>) -> Result<Outcome, NftError> {
         if side.is_empty() {
-            return self.rest().await;
+            return self.remove_unused_table().await;
         }
         self.removed = false;
         if let Some(before) = self.put.take() {
@@ -107,7 +107,7 @@ impl<A: Address> Nft<A> {
     /// Records that swarmr edited the other address family's table. `edit` is the nftables
     /// generation before and after that edit. If nothing else has changed since this table was last
     /// verified, it stays verified.
-    pub(super) fn note_own_change(&mut self, edit: Option<(u32, u32)>) {
+    pub(super) fn record_own_change(&mut self, edit: Option<(u32, u32)>) {
         if let (Some(put), Some((before, after))) = (&mut self.put, edit)
             && put.generation == Some(before)
             && after == before.wrapping_add(1)
@@ -117,7 +117,7 @@ impl<A: Address> Nft<A> {
     }
 
     /// Removes the table because there is nothing to balance.
-    async fn rest(&mut self) -> Result<Outcome, NftError> {
+    async fn remove_unused_table(&mut self) -> Result<Outcome, NftError> {
         let left = !self.removed;
         if left {
             self.remove().await?;
@@ -131,12 +131,12 @@ impl<A: Address> Nft<A> {
         mut put: AppliedState<A>,
         side: &FamilyInputs<'_, A>,
     ) -> Result<(AppliedState<A>, Outcome), NftError> {
-        let change = put.places.follow(side);
+        let change = put.slots.follow(side);
         let mut outcome = Outcome {
             left: change.left,
             edit: None,
         };
-        let frame = frame(side, &put.places);
+        let frame = frame(side, &put.slots);
         match frame.change_from(&put.frame) {
             Change::None if change.edits.is_empty() => {}
             Change::None if change.edits.len() <= MAX_EDITS_PER_BATCH => {
@@ -144,14 +144,15 @@ impl<A: Address> Nft<A> {
                 let (before, after) = applied.map_err(NftError::Elements)?;
                 self.commits = self.commits.wrapping_add(1);
                 // Ours is the only change since the table was last verified.
-                let alone = put.generation == Some(before) && after == before.wrapping_add(1);
-                put.generation = Some(after).filter(|_| alone);
+                let is_only_change =
+                    put.generation == Some(before) && after == before.wrapping_add(1);
+                put.generation = Some(after).filter(|_| is_only_change);
                 outcome.edit = Some((before, after));
             }
             Change::Rebuild => {
                 put.generation = None;
-                put.seen = None;
-                self.commit(&replacement(&frame, &put.places)).await?;
+                put.baseline = None;
+                self.commit(&replacement(&frame, &put.slots)).await?;
             }
             Change::None => {
                 put.generation = None;
@@ -159,7 +160,7 @@ impl<A: Address> Nft<A> {
             }
             Change::Script(script) => {
                 put.generation = None;
-                put.seen = None;
+                put.baseline = None;
                 self.commit(&(script + &render_edits(&change.edits)))
                     .await?;
             }
@@ -170,14 +171,14 @@ impl<A: Address> Nft<A> {
 
     /// Writes the whole table.
     async fn write(&mut self, side: &FamilyInputs<'_, A>) -> Result<AppliedState<A>, NftError> {
-        let mut places = BackendSlots::default();
-        places.follow(side);
-        let frame = frame(side, &places);
-        self.commit(&replacement(&frame, &places)).await?;
+        let mut slots = BackendSlots::default();
+        slots.follow(side);
+        let frame = frame(side, &slots);
+        self.commit(&replacement(&frame, &slots)).await?;
         Ok(AppliedState {
             frame,
-            places,
-            seen: None,
+            slots,
+            baseline: None,
             generation: None,
         })
     }
@@ -199,13 +200,13 @@ impl<A: Address> Nft<A> {
             }
         };
         let listing = Listing::read(&text);
-        let mut found = listing.differences(&put.frame, &put.places.elements());
-        let is_other = |seen: &String| *seen != listing.chains;
-        if found.is_empty() && put.seen.as_ref().is_some_and(is_other) {
+        let mut found = listing.differences(&put.frame, &put.slots.elements());
+        let is_other = |baseline: &String| *baseline != listing.chains;
+        if found.is_empty() && put.baseline.as_ref().is_some_and(is_other) {
             found.push("restore the rules: they were modified after they were applied".to_owned());
         }
         if found.is_empty() {
-            put.seen = Some(listing.chains);
+            put.baseline = Some(listing.chains);
             put.generation = now;
         }
         found
@@ -217,11 +218,11 @@ impl<A: Address> Nft<A> {
         let Some(put) = self.put.as_mut().filter(|_| !is_whole) else {
             return Ok(());
         };
-        let script = replacement(&put.frame, &put.places);
+        let script = replacement(&put.frame, &put.slots);
         put.generation = None;
         self.commit(&script).await?;
         if let Some(put) = &mut self.put {
-            put.seen = None;
+            put.baseline = None;
         }
         self.look().await;
         Ok(())
@@ -235,18 +236,18 @@ impl<A: Address> Nft<A> {
         };
         let before = self.edits.generation().await.ok();
         let listing = list(A::FAMILY).await.ok().map(|text| Listing::read(&text));
-        let elements = put.places.elements();
+        let elements = put.slots.elements();
         let whole = listing
             .as_ref()
             .is_some_and(|listing| listing.differences(&put.frame, &elements).is_empty());
         put.generation = before.filter(|_| whole);
         // If the table is damaged, the next comparison handles it.
-        put.seen = Some(listing.map(|listing| listing.chains).unwrap_or_default());
+        put.baseline = Some(listing.map(|listing| listing.chains).unwrap_or_default());
     }
 
     /// Returns whether the rules have changed since [`look`](Self::look) last saved their listing.
     pub(super) fn is_unseen(&self) -> bool {
-        self.put.as_ref().is_some_and(|put| put.seen.is_none())
+        self.put.as_ref().is_some_and(|put| put.baseline.is_none())
     }
 
     /// Removes the table.
@@ -281,15 +282,15 @@ fn is_absent(family: Family) -> bool {
     family == Family::V6 && !Path::new("/proc/sys/net/ipv6").exists()
 }
 
-/// Renders the table without the elements of `places`.
-fn frame<A: Address>(side: &FamilyInputs<'_, A>, places: &BackendSlots<A>) -> Ruleset {
-    let mut frame = render(side, places.classes());
-    add_vip_ports(places.vip_port_classes(), &mut frame);
+/// Renders the table without the elements of `slots`.
+fn frame<A: Address>(side: &FamilyInputs<'_, A>, slots: &BackendSlots<A>) -> Ruleset {
+    let mut frame = render(side, slots.classes());
+    add_vip_ports(slots.vip_port_classes(), &mut frame);
     frame
 }
 
-fn replacement<A: Address>(frame: &Ruleset, places: &BackendSlots<A>) -> String {
-    let edits: Vec<Edit<A>> = places.elements().into_iter().map(Edit::Add).collect();
+fn replacement<A: Address>(frame: &Ruleset, slots: &BackendSlots<A>) -> String {
+    let edits: Vec<Edit<A>> = slots.elements().into_iter().map(Edit::Add).collect();
     frame.replacement() + &render_edits(&edits)
 }
 
@@ -297,7 +298,7 @@ fn replacement<A: Address>(frame: &Ruleset, places: &BackendSlots<A>) -> String 
 fn render_edits<A: Address>(edits: &[Edit<A>]) -> String {
     use std::collections::BTreeMap;
     let mut gone: BTreeMap<_, Vec<String>> = BTreeMap::new();
-    let mut come: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    let mut added: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for edit in edits {
         let element = edit.element();
         let mut text = element.key();
@@ -311,11 +312,11 @@ fn render_edits<A: Address>(edits: &[Edit<A>]) -> String {
         if let Some(value) = element.value() {
             text.push_str(&format!(" : {value}"));
         }
-        come.entry(element.set()).or_default().push(text);
+        added.entry(element.set()).or_default().push(text);
     }
     let table = table(A::FAMILY);
     let mut script = String::new();
-    for (verb, sets) in [("delete", gone), ("add", come)] {
+    for (verb, sets) in [("delete", gone), ("add", added)] {
         for (set, elements) in sets {
             let listed = elements.join(", ");
             script.push_str(&format!("{verb} element {table} {set} {{ {listed} }}\n"));
@@ -325,7 +326,7 @@ fn render_edits<A: Address>(edits: &[Edit<A>]) -> String {
 }
 
 async fn list(family: Family) -> Result<String, NftError> {
-    let arguments = ["-nn", "list", "table", family.word(), TABLE];
+    let arguments = ["-nn", "list", "table", family.nft_keyword(), TABLE];
     Ok(command::run("nft", &arguments, "", DEADLINE).await?)
 }
 
@@ -337,12 +338,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn edits_are_spelled_set_by_set() {
+    fn edits_are_rendered_per_set() {
         let address = Ipv4Addr::new(10, 0, 1, 100);
-        let service = |places| Element::Service {
+        let service = |slots| Element::Service {
             class: Class {
                 sticky: false,
-                places,
+                slots,
             },
             address,
             comment: "web".to_owned(),

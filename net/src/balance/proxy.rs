@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_are_as_the_protocol_has_them() {
+    fn headers_match_the_proxy_protocol() {
         let at = |text: &str| text.parse::<SocketAddr>().unwrap();
         let client = at("192.0.2.9:56324");
         let server = at("198.51.100.1:443");

@@ -17,7 +17,7 @@ use super::ProxyProtocol;
 use super::activator::Activator;
 
 /// Maximum number of concurrent relayed connections, across all ports.
-const RELAYED_AT_ONCE: usize = 16_384;
+const MAX_RELAYED_CONNECTIONS: usize = 16_384;
 /// Deadline for connecting to a backend.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(10);
 /// Pause after a failed accept, such as when file descriptors run out.
@@ -46,14 +46,14 @@ pub struct DesiredRelay {
 /// State shared by all relays of this host.
 #[derive(Debug, Clone)]
 pub(super) struct Relays {
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     pub(super) activator: Activator,
 }
 
 impl Default for Relays {
     fn default() -> Self {
         Self {
-            places: Arc::new(Semaphore::new(RELAYED_AT_ONCE)),
+            slots: Arc::new(Semaphore::new(MAX_RELAYED_CONNECTIONS)),
             activator: Activator::default(),
         }
     }
@@ -62,9 +62,9 @@ impl Default for Relays {
 impl Relays {
     /// Waits until no connection is being relayed.
     pub(super) async fn idle(&self) {
-        let all = u32::try_from(RELAYED_AT_ONCE).unwrap_or(u32::MAX);
+        let all = u32::try_from(MAX_RELAYED_CONNECTIONS).unwrap_or(u32::MAX);
         // The semaphore is never closed.
-        let _ = self.places.acquire_many(all).await;
+        let _ = self.slots.acquire_many(all).await;
     }
 }
 
@@ -87,19 +87,19 @@ pub(super) async fn serve(
         };
         // Further clients wait in the backlog. Acquiring after the accept means that idle ports use
         // no permit.
-        let Ok(permit) = relays.places.clone().acquire_owned().await else {
+        let Ok(permit) = relays.slots.clone().acquire_owned().await else {
             return;
         };
         let desired = desired(&client);
         let activator = relays.activator.clone();
         connections.spawn(async move {
-            pass_on(client, desired, &activator).await;
+            relay_connection(client, desired, &activator).await;
             drop(permit);
         });
     }
 }
 
-async fn pass_on(mut client: TcpStream, desired: DesiredRelay, activator: &Activator) {
+async fn relay_connection(mut client: TcpStream, desired: DesiredRelay, activator: &Activator) {
     let Ok(mut backend) = connect(desired, &client, activator).await else {
         return reset(&client);
     };

@@ -19,8 +19,8 @@ pub(super) const RAW_PREROUTING: &str = "raw_prerouting";
 /// a container was picked as the backend of its own connection (hairpin), or if the source is a
 /// loopback address or a VIP, which every host treats as its own.
 pub(super) fn add_hairpin_nat(ruleset: &mut Ruleset) {
-    declare(Set::OwnCalls, ruleset);
-    let ip = ruleset.family.word();
+    declare(Set::Hairpin, ruleset);
+    let ip = ruleset.family.nft_keyword();
     let mut rules = vec![format!(
         "oifname @bridges {ip} saddr . {ip} daddr @self masquerade"
     )];
@@ -39,7 +39,7 @@ pub(super) fn add_hairpin_nat(ruleset: &mut Ruleset) {
 /// Masquerades connections to the published ports that require it. Extends the chain of
 /// [`add_hairpin_nat`].
 pub(super) fn add_masqueraded<A: Address>(published: &[DesiredPort<A>], ruleset: &mut Ruleset) {
-    let ip = ruleset.family.word();
+    let ip = ruleset.family.nft_keyword();
     let kind = ruleset.family.kind();
     let mut everywhere = Collection::new("type inet_proto . inet_service");
     let mut at = Collection::new(&format!("type {kind} . inet_proto . inet_service"));
@@ -143,11 +143,11 @@ pub(super) fn add_mss_clamping<A: Address>(segments: &[Segment<A>], ruleset: &mu
     let narrow = segments.iter().filter(|segment| segment.mtu < DEFAULT_MTU);
     let rules = narrow.flat_map(|segment| {
         let bridge = quoted(&segment.bridge);
-        let most = segment.mtu.saturating_sub(headers);
+        let max_mss = segment.mtu.saturating_sub(headers);
         ["iifname", "oifname"].map(|side| {
             format!(
                 "{side} {bridge} tcp flags & (syn | rst) == syn \
-                 tcp option maxseg size > {most} tcp option maxseg size set {most}"
+                 tcp option maxseg size > {max_mss} tcp option maxseg size set {max_mss}"
             )
         })
     });
@@ -162,7 +162,7 @@ pub(super) fn add_mss_clamping<A: Address>(segments: &[Segment<A>], ruleset: &mu
 /// IPv4, and a firewall reload removes the engine's rules. This chain runs after the iptables NAT
 /// chain (priority 100), so that an operator's own SNAT rule takes precedence.
 pub(super) fn add_outbound_nat<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
-    let ip = ruleset.family.word();
+    let ip = ruleset.family.nft_keyword();
     let kind = format!("type {}; flags interval", ruleset.family.kind());
     let mut subnets = Collection::new(&kind);
     for segment in side.segments.iter().filter(|segment| !segment.internal) {

@@ -132,7 +132,7 @@ impl Ruleset {
         if self == old {
             return Change::None;
         }
-        if self.is_shaped_otherwise(old) {
+        if self.needs_rebuild(old) {
             return Change::Rebuild;
         }
         let mut script = String::new();
@@ -151,16 +151,16 @@ impl Ruleset {
         for (name, collection) in &self.collections {
             let before = old.collections.get(name).unwrap_or(&nothing);
             let gone = without(&before.elements, &collection.elements);
-            let come = without(&collection.elements, &before.elements);
+            let added = without(&collection.elements, &before.elements);
             change_elements(&mut script, table, "delete", name, &gone);
-            change_elements(&mut script, table, "add", name, &come);
+            change_elements(&mut script, table, "add", name, &added);
         }
         self.remove_old(table, old, &mut script);
         Change::Script(script)
     }
 
     /// Returns whether the tables differ in a way that cannot be changed in place.
-    fn is_shaped_otherwise(&self, old: &Self) -> bool {
+    fn needs_rebuild(&self, old: &Self) -> bool {
         let chains = self.chains.iter().any(|(name, chain)| {
             let before = old.chains.get(name);
             before.is_some_and(|before| before.hook != chain.hook)
@@ -218,7 +218,7 @@ pub(super) fn removal_of(table: &str) -> String {
 
 /// Returns the family and name that identify swarmr's table in `nft` commands.
 pub(super) fn table(family: Family) -> String {
-    format!("{} {TABLE}", family.word())
+    format!("{} {TABLE}", family.nft_keyword())
 }
 
 fn without(
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_goes_after_the_element_that_led_to_it() {
+    fn chain_is_deleted_after_its_referring_element() {
         let mut new = small();
         new.chains.remove("vip_a");
         new.collections.get_mut("vips").unwrap().elements.clear();
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_comes_before_the_element_that_leads_to_it() {
+    fn chain_is_created_before_its_referring_element() {
         let mut old = small();
         old.chains.remove("vip_a");
         old.collections.get_mut("vips").unwrap().elements.clear();

@@ -39,7 +39,7 @@ pub(super) struct Hop<A> {
 pub(super) struct FamilyInputs<'a, A: Address> {
     pub(super) segments: Vec<Segment<A>>,
     /// The VIPs that are local addresses of this host's bridges.
-    pub(super) shown: Vec<A>,
+    pub(super) local_vips: Vec<A>,
     pub(super) vips: Cow<'a, [DesiredVip<A>]>,
     pub(super) vip_ports: Cow<'a, [DesiredVipPort<A>]>,
     pub(super) published: Cow<'a, [DesiredPort<A>]>,
@@ -82,7 +82,7 @@ impl<'a> FamilyInputs<'a, Ipv4Addr> {
         });
         Self {
             segments: segments.flatten().collect(),
-            shown: networks
+            local_vips: networks
                 .iter()
                 .flat_map(|network| network.vips.iter().copied())
                 .collect(),
@@ -123,7 +123,7 @@ impl<'a> FamilyInputs<'a, Ipv6Addr> {
         let published = published.filter(|port| any && is_balanced(balance, port, Family::V6));
         Self {
             segments,
-            shown: networks()
+            local_vips: networks()
                 .flat_map(|network| network.vips.iter().filter_map(|vip| network.twin(*vip)))
                 .collect(),
             vips: vips.filter_map(|vip| ipv6_mapping.vip(vip)).collect(),
@@ -157,7 +157,7 @@ fn tunnel_ports(overlay: &DesiredOverlay, balance: &DesiredBalancing) -> BTreeSe
 
 /// Returns whether the kernel balances a port's connections over `family`.
 fn is_balanced(balance: &DesiredBalancing, port: &DesiredPort, family: Family) -> bool {
-    !is_relayed(balance, port) && port.binding().speaks(family)
+    !is_relayed(balance, port) && port.binding().accepts_family(family)
 }
 
 fn is_relayed(balance: &DesiredBalancing, port: &DesiredPort) -> bool {
@@ -179,7 +179,9 @@ fn relayed(balance: &DesiredBalancing, family: Family) -> Vec<PortBinding> {
     let proxied = balance.proxy_ports.iter();
     let proxied = proxied.map(|port| PortBinding::everywhere(Protocol::Tcp, *port));
     let bindings = relayed.map(DesiredPort::binding).chain(proxied);
-    bindings.filter(|binding| binding.speaks(family)).collect()
+    bindings
+        .filter(|binding| binding.accepts_family(family))
+        .collect()
 }
 
 fn segment<A>(
@@ -324,7 +326,7 @@ mod tests {
         };
         assert_eq!(text(&[segment.gateway]), ["fd00:1::1"]);
         assert_eq!(text(&[segment.peers[0].gateway]), ["fd00:1::2"]);
-        assert_eq!(text(&side.shown), ["fd00:1::64", "fd00:1::65"]);
+        assert_eq!(text(&side.local_vips), ["fd00:1::64", "fd00:1::65"]);
         let [vip] = &side.vips[..] else {
             panic!("{:?}", side.vips);
         };
@@ -338,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn ipv4_takes_everything_as_it_is() {
+    fn ipv4_inputs_are_not_mapped() {
         let overlay = overlay();
         let balance = balance();
         let side = FamilyInputs::v4(&overlay, &balance);

@@ -40,9 +40,9 @@ impl Tables {
             ..FamilyInputs::v4(overlay, balance)
         };
         let one = self.v4.put(&v4).await?;
-        self.v6.note_own_change(one.edit);
+        self.v6.record_own_change(one.edit);
         let other = self.v6.put(&FamilyInputs::v6(overlay, balance)).await?;
-        self.v4.note_own_change(other.edit);
+        self.v4.record_own_change(other.edit);
         Ok(Outcome {
             left: one.left || other.left,
             edit: None,

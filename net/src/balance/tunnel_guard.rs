@@ -62,7 +62,7 @@ fn add_addresses<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) 
     }
     let named = [
         ("vteps", address_set(networks().flat_map(vteps))),
-        ("sealed_vteps", address_set(sealed_vteps(side.tunnels))),
+        ("sealed_vteps", address_set(encrypted_vteps(side.tunnels))),
         ("nodes", nodes),
     ];
     for (name, collection) in named {
@@ -156,7 +156,7 @@ fn add_outbound(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
     // If the WireGuard device is missing, packets that should be encrypted would leave unencrypted
     // by the default route. Drop them.
     let device = quoted(tunnel::DEVICE);
-    let blocks: BTreeSet<u8> = sealed_vteps(networks).map(|it| it.octets()[0]).collect();
+    let blocks: BTreeSet<u8> = encrypted_vteps(networks).map(|it| it.octets()[0]).collect();
     // The enclosing /8 spares other packets the lookup, and stays the same as nodes come and go.
     let unencrypted =
         |block| format!("ip daddr {block}.0.0.0/8 oifname != {device} ip daddr @sealed_vteps drop");
@@ -277,7 +277,7 @@ fn to_own_vtep(network: &DesiredNetwork) -> Option<String> {
 }
 
 /// The peers' VTEPs on encrypted networks.
-fn sealed_vteps(networks: &[DesiredNetwork]) -> impl Iterator<Item = Ipv4Addr> {
+fn encrypted_vteps(networks: &[DesiredNetwork]) -> impl Iterator<Item = Ipv4Addr> {
     networks
         .iter()
         .filter(|it| is_encrypted(it))

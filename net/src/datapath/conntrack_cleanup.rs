@@ -29,7 +29,7 @@ impl ConntrackCleanup {
         desired: &DesiredState,
         outcome: Outcome,
     ) {
-        match end_stale(before, desired, outcome).await {
+        match delete_stale(before, desired, outcome).await {
             Ok(unanswered) if unanswered.is_empty() => {}
             Ok(unanswered) => {
                 let due = Instant::now() + REPLY_TIMEOUT;
@@ -39,13 +39,13 @@ impl ConntrackCleanup {
                 tracing::warn!(%error, "cannot delete conntrack entries of removed backends")
             }
         }
-        if let Err(error) = end_departed(before, desired).await {
+        if let Err(error) = delete_departed(before, desired).await {
             tracing::warn!(%error, "cannot move UDP flows to the new backends");
         }
-        if let Err(error) = end_abandoned(before, desired).await {
+        if let Err(error) = delete_abandoned(before, desired).await {
             tracing::warn!(%error, "cannot move connections away from an unresponsive node");
         }
-        if let Err(error) = end_removed(before, desired).await {
+        if let Err(error) = delete_for_removed_networks(before, desired).await {
             tracing::warn!(%error, "cannot delete conntrack entries of removed networks");
         }
     }
@@ -59,7 +59,7 @@ impl ConntrackCleanup {
     }
 
     /// Deletes the due connections that are still unanswered.
-    pub(super) async fn end_unanswered(&mut self) {
+    pub(super) async fn delete_unanswered(&mut self) {
         let Some((_, unanswered)) = self.unanswered.pop_front() else {
             return;
         };
@@ -71,20 +71,20 @@ impl ConntrackCleanup {
 
 /// Deletes the connections to containers that no longer serve. Otherwise a client that reuses a
 /// source port would reach the dead backend of its previous connection.
-async fn end_stale(
+async fn delete_stale(
     before: Option<&DesiredState>,
     desired: &DesiredState,
     outcome: Outcome,
 ) -> Result<Unanswered, ConntrackError> {
     let now = &desired.balance;
-    let held_less = before.is_none_or(|before| now.holds_less(&before.balance));
+    let held_less = before.is_none_or(|before| now.releases_held_address(&before.balance));
     if !outcome.left && !held_less {
         return Ok(Unanswered::default());
     }
-    let wants = || before.into_iter().chain([desired]);
-    let networks = wants().flat_map(|desired| &desired.overlay.networks);
+    let states = || before.into_iter().chain([desired]);
+    let networks = states().flat_map(|desired| &desired.overlay.networks);
     let ranges: BTreeSet<Range> = networks.map(|network| network.range()).collect();
-    let ports = wants()
+    let ports = states()
         .flat_map(|desired| desired.balance.ports())
         .collect();
     let found = Balanced::find(ranges.into_iter().collect(), ports).await?;
@@ -94,7 +94,7 @@ async fn end_stale(
 
 /// Deletes the UDP flows to containers that have left a switchable VIP. Those containers may keep
 /// running, and a sender that never pauses would stay with them forever.
-async fn end_departed(
+async fn delete_departed(
     before: Option<&DesiredState>,
     desired: &DesiredState,
 ) -> Result<(), ConntrackError> {
@@ -108,7 +108,7 @@ async fn end_departed(
 
 /// Deletes the pending connections to nodes that a VIP no longer leads to, so that the clients'
 /// retransmissions reach another one.
-async fn end_abandoned(
+async fn delete_abandoned(
     before: Option<&DesiredState>,
     desired: &DesiredState,
 ) -> Result<(), ConntrackError> {
@@ -120,7 +120,7 @@ async fn end_abandoned(
 }
 
 /// Deletes the conntrack entries of removed networks, so that nothing of them stays in the kernel.
-async fn end_removed(
+async fn delete_for_removed_networks(
     before: Option<&DesiredState>,
     desired: &DesiredState,
 ) -> Result<(), ConntrackError> {

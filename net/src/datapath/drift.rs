@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_are_remembered() {
+    fn history_keeps_the_newest_repairs() {
         let mut memory = RepairHistory::default();
         let numbered = |number: usize| Drift::new(Part::Rules, number.to_string());
         memory.add((0..HISTORY_LENGTH + 2).map(numbered).collect());

@@ -110,36 +110,37 @@ impl DataPath {
     /// `DesiredBalancing::held` are deleted right afterwards (see [`settle`](Self::settle)). Calls
     /// are applied one at a time, in order.
     pub async fn apply(&self, desired: DesiredState) -> Result<Vec<Problem>, Closed> {
-        self.ask(|answer| Request::Apply(Box::new(desired), answer))
+        self.send_request(|answer| Request::Apply(Box::new(desired), answer))
             .await
     }
 
     /// Waits for the conntrack cleanup after earlier applies, which deletes connections to
     /// containers that are neither backends nor listed in `DesiredBalancing::held`.
     pub async fn settle(&self) -> Result<(), Closed> {
-        self.ask(Request::Settle).await
+        self.send_request(Request::Settle).await
     }
 
     /// Arranges for the containers in `desired` to be killed if this node's lease expires without
     /// being extended. The fence is in effect if this returns `Ok(None)`.
     pub async fn fence(&self, desired: DesiredFence) -> Result<Option<Problem>, Closed> {
-        self.ask(|answer| Request::Fence(desired, answer)).await
+        self.send_request(|answer| Request::Fence(desired, answer))
+            .await
     }
 
     /// Checks for drift immediately and repairs it. Call it after the container engine has
     /// restarted.
     pub async fn reconcile(&self) -> Result<Vec<Problem>, Closed> {
-        self.ask(Request::Reconcile).await
+        self.send_request(Request::Reconcile).await
     }
 
     /// Compares the kernel and the data plane process with the last applied state. Repairs nothing.
     pub async fn compare(&self) -> Result<Comparison, Closed> {
-        self.ask(Request::Compare).await
+        self.send_request(Request::Compare).await
     }
 
     /// Returns the data path's metrics.
     pub async fn figures(&self) -> Result<Stats, Closed> {
-        self.ask(Request::Count).await
+        self.send_request(Request::Count).await
     }
 
     /// Subscribes to the descriptions of the current problems. Each drift check updates them too.
@@ -154,15 +155,15 @@ impl DataPath {
 
     /// Stops the task. The kernel's configuration and a separate data plane process keep working.
     pub async fn close(self) -> Result<(), Closed> {
-        self.ask(Request::Close).await
+        self.send_request(Request::Close).await
     }
 
     /// Removes everything from the kernel and stops.
     pub async fn remove(self) -> Result<Vec<Problem>, Closed> {
-        self.ask(Request::Remove).await
+        self.send_request(Request::Remove).await
     }
 
-    async fn ask<T>(
+    async fn send_request<T>(
         &self,
         request: impl FnOnce(oneshot::Sender<T>) -> Request,
     ) -> Result<T, Closed> {

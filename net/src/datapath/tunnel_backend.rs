@@ -13,7 +13,7 @@ pub(super) enum TunnelBackend {
     #[default]
     Unknown,
     /// No network is encrypted.
-    Nobody,
+    Disabled,
     Kernel(KernelTunnel),
     UserSpace,
 }
@@ -35,7 +35,7 @@ impl TunnelBackend {
         let Some(desired) = desired else {
             return self.end(services).await;
         };
-        if !self.suits(desired) {
+        if !self.matches_desired(desired) {
             *self = choose(desired, services).await?;
         }
         if let Self::Kernel(kernel) = self {
@@ -54,9 +54,9 @@ impl TunnelBackend {
         services.tunnel(Some(desired)).await
     }
 
-    fn suits(&self, desired: &DesiredTunnel) -> bool {
+    fn matches_desired(&self, desired: &DesiredTunnel) -> bool {
         match self {
-            Self::Unknown | Self::Nobody => false,
+            Self::Unknown | Self::Disabled => false,
             Self::Kernel(_) => !desired.in_user_space,
             Self::UserSpace => true,
         }
@@ -64,10 +64,10 @@ impl TunnelBackend {
 
     async fn end(&mut self, services: &mut Services) -> Result<(), RemoteError> {
         if matches!(self, Self::Unknown | Self::Kernel(_)) {
-            remove_kernels().await?;
+            remove_kernel_tunnel().await?;
         }
         services.tunnel(None).await?;
-        *self = Self::Nobody;
+        *self = Self::Disabled;
         Ok(())
     }
 
@@ -99,7 +99,7 @@ impl TunnelBackend {
     /// Returns the implementation in use, or `None` if no network is encrypted.
     pub(super) fn carried(&self) -> Option<Carried> {
         match self {
-            Self::Unknown | Self::Nobody => None,
+            Self::Unknown | Self::Disabled => None,
             Self::Kernel(_) => Some(Carried::ByKernel),
             Self::UserSpace => Some(Carried::InUserSpace),
         }
@@ -125,7 +125,7 @@ async fn choose(
             TunnelBackend::Kernel(kernel)
         }
         None => {
-            remove_kernels().await?;
+            remove_kernel_tunnel().await?;
             TunnelBackend::UserSpace
         }
     };
@@ -135,7 +135,7 @@ async fn choose(
     Ok(chosen)
 }
 
-async fn remove_kernels() -> Result<(), RemoteError> {
+async fn remove_kernel_tunnel() -> Result<(), RemoteError> {
     let removed = KernelTunnel::remove().await;
     removed.map_err(|error| RemoteError::Tunnel(in_words(&error)))
 }

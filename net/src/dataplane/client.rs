@@ -12,7 +12,7 @@ use super::message::{GENERATION, PlaneRequest, PlaneResponse, receive, send};
 /// Deadline for one response. A process that misses it counts as hung and is replaced.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-pub(super) async fn greet(path: &Path) -> io::Result<UnixStream> {
+pub(super) async fn connect_and_handshake(path: &Path) -> io::Result<UnixStream> {
     let mut stream = UnixStream::connect(path).await?;
     match exchange(&mut stream, &PlaneRequest::Hello).await? {
         PlaneResponse::Hello { generation } if generation == GENERATION => Ok(stream),
@@ -22,7 +22,7 @@ pub(super) async fn greet(path: &Path) -> io::Result<UnixStream> {
 
 /// Makes the data plane processes at `sockets` remove their WireGuard tunnels. Only one tunnel can
 /// exist on a host, because all use the same device name and port.
-pub(super) async fn yield_all(sockets: &[PathBuf]) {
+pub(super) async fn remove_all_tunnels(sockets: &[PathBuf]) {
     for socket in sockets {
         send_one(socket, &PlaneRequest::Tunnel(None)).await;
     }

@@ -43,7 +43,7 @@ impl DesiredPlane {
 
     /// Returns whether the ports, DNS and the tunnel have all been set, and there is nothing to
     /// serve.
-    pub(super) fn is_nothing(&self) -> bool {
+    pub(super) fn has_nothing_to_serve(&self) -> bool {
         self.only.is_some()
             && self.table.is_some()
             && self.tunnel.is_some()

@@ -28,7 +28,10 @@ const RECORD: usize = 4;
 const OWN_ADDRESS: u8 = 1;
 
 /// Sends all of `sockets`. Blocks.
-pub(super) fn give(stream: &UnixStream, sockets: &[(HeldSocket, OwnedFd)]) -> io::Result<()> {
+pub(super) fn send_sockets(
+    stream: &UnixStream,
+    sockets: &[(HeldSocket, OwnedFd)],
+) -> io::Result<()> {
     stream.set_nonblocking(false)?;
     stream.set_write_timeout(Some(DEADLINE))?;
     for (socket, descriptor) in sockets {
@@ -49,7 +52,7 @@ pub(super) fn take(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedFd)>> {
     stream.write_all(&encode(&PlaneRequest::HandOver)?)?;
     let mut sockets = Vec::new();
     while sockets.len() < MAX_SOCKETS {
-        match take_one(&stream)? {
+        match receive_socket(&stream)? {
             (Some(socket), Some(descriptor)) => sockets.push((socket, descriptor)),
             (None, _) => return Ok(sockets),
             // The kernel dropped the descriptor because this process has too many open files.
@@ -59,7 +62,7 @@ pub(super) fn take(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedFd)>> {
     Err(io::ErrorKind::InvalidData.into())
 }
 
-fn take_one(stream: &UnixStream) -> io::Result<(Option<HeldSocket>, Option<OwnedFd>)> {
+fn receive_socket(stream: &UnixStream) -> io::Result<(Option<HeldSocket>, Option<OwnedFd>)> {
     let mut bytes = [0; RECORD];
     let mut filled = 0;
     let mut descriptors = Vec::new();
@@ -123,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sockets_are_the_same_at_the_other_end() {
+    fn handover_transfers_the_same_sockets() {
         let (giving, taking) = UnixStream::pair().unwrap();
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let ips = [None, Some(IpAddr::from([127, 0, 0, 1]))];
@@ -142,9 +145,9 @@ mod tests {
                 (socket, OwnedFd::from(listener.try_clone().unwrap()))
             })
             .collect();
-        give(&giving, &sockets).unwrap();
+        send_sockets(&giving, &sockets).unwrap();
         for (desired_state, _) in &sockets {
-            let (socket, descriptor) = take_one(&taking).unwrap();
+            let (socket, descriptor) = receive_socket(&taking).unwrap();
             assert_eq!(socket, Some(*desired_state));
             let listener = TcpListener::from(descriptor.unwrap());
             assert_eq!(
@@ -152,7 +155,7 @@ mod tests {
                 desired_state.binding.port
             );
         }
-        let (end, descriptor) = take_one(&taking).unwrap();
+        let (end, descriptor) = receive_socket(&taking).unwrap();
         assert!(end.is_none() && descriptor.is_none());
     }
 }

@@ -149,7 +149,7 @@ mod tests {
     use crate::dns::{ClientConfig, DnsNetwork, Served, StackNames};
 
     #[tokio::test]
-    async fn messages_come_through_whole() {
+    async fn messages_round_trip() {
         let relay = DesiredRelay {
             to: Some("10.0.0.9:80".parse().unwrap()),
             proxy: Some(ProxyProtocol::V2),
@@ -243,14 +243,14 @@ mod tests {
             ("retire", PlaneRequest::Retire),
             ("name-with-clients", name_with_clients()),
         ] {
-            group.hold(name, encode(&response).unwrap(), ask);
+            group.check_sample(name, encode(&response).unwrap(), ask);
         }
         let answer = |bytes: &[u8]| encode(&decode::<PlaneResponse>(&bytes[4..])?);
         for (name, response) in [
             ("answer-hello", PlaneResponse::Hello { generation: 3 }),
             ("answer-done", PlaneResponse::Done),
         ] {
-            group.hold(name, encode(&response).unwrap(), answer);
+            group.check_sample(name, encode(&response).unwrap(), answer);
         }
         group.finish();
     }

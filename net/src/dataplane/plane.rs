@@ -107,7 +107,7 @@ impl Plane {
         }
     }
 
-    pub(super) const fn is_guarding(&self) -> bool {
+    pub(super) const fn has_fence(&self) -> bool {
         self.fence.is_some()
     }
 

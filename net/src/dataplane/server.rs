@@ -44,7 +44,7 @@ pub(super) fn socket_in(folder: &Path, generation: u32) -> PathBuf {
 }
 
 /// Returns the socket paths of other generations.
-pub(super) fn others_in(folder: &Path, generation: u32) -> Vec<PathBuf> {
+pub(super) fn other_generation_sockets(folder: &Path, generation: u32) -> Vec<PathBuf> {
     let own = socket_in(folder, generation);
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let paths = entries.map(|entry| entry.path());
@@ -70,7 +70,7 @@ pub(super) async fn serve_as(
         source,
     };
     let mut plane = Plane::default();
-    for other in others_in(folder, generation) {
+    for other in other_generation_sockets(folder, generation) {
         plane.adopt(take_over(other).await);
     }
     let listener = listen(folder, &path).map_err(problem)?;
@@ -127,7 +127,7 @@ enum Next {
 
 impl Server {
     async fn accept(self: Arc<Self>, listener: UnixListener) {
-        let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         loop {
             let accepted = tokio::select! {
                 () = self.end.cancelled() => return,
@@ -137,13 +137,13 @@ impl Server {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
-            let Ok(place) = places.clone().try_acquire_owned() else {
+            let Ok(permit) = permits.clone().try_acquire_owned() else {
                 continue;
             };
             let server = self.clone();
             tokio::spawn(async move {
                 server.serve_connection(stream).await;
-                drop(place);
+                drop(permit);
             });
         }
     }
@@ -151,13 +151,13 @@ impl Server {
     /// Serves one connection until it closes.
     async fn serve_connection(&self, mut stream: UnixStream) {
         loop {
-            let ask = tokio::select! {
+            let request = tokio::select! {
                 () = self.end.cancelled() => return,
-                ask = receive::<PlaneRequest>(&mut stream) => ask,
+                request = receive::<PlaneRequest>(&mut stream) => request,
             };
-            let next = match ask {
+            let next = match request {
                 Ok(PlaneRequest::HandOver) => return self.hand_over(stream).await,
-                Ok(ask) => self.answer(ask, &mut stream).await,
+                Ok(request) => self.answer(request, &mut stream).await,
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return,
                 Err(error) => {
                     tracing::warn!(%error, "cannot read a message");
@@ -174,8 +174,8 @@ impl Server {
         }
     }
 
-    async fn answer(&self, ask: PlaneRequest, stream: &mut UnixStream) -> io::Result<Next> {
-        let answer = match ask {
+    async fn answer(&self, request: PlaneRequest, stream: &mut UnixStream) -> io::Result<Next> {
+        let answer = match request {
             PlaneRequest::Hello => PlaneResponse::Hello {
                 generation: self.generation,
             },
@@ -213,14 +213,14 @@ impl Server {
             }
             PlaneRequest::Callers => PlaneResponse::Called(self.plane.lock().await.called()),
             PlaneRequest::Count => PlaneResponse::Counted(self.plane.lock().await.figures()),
-            PlaneRequest::End if self.plane.lock().await.is_guarding() => PlaneResponse::Done,
+            PlaneRequest::End if self.plane.lock().await.has_fence() => PlaneResponse::Done,
             PlaneRequest::Retire => {
                 send(stream, &PlaneResponse::Done).await?;
                 self.retire().await;
                 return Ok(Next::Close);
             }
             PlaneRequest::End => {
-                self.forget_socket();
+                self.unlink_socket();
                 self.plane.lock().await.close_names().await;
                 send(stream, &PlaneResponse::Done).await?;
                 self.end.cancel();
@@ -242,7 +242,7 @@ impl Server {
         };
         let given = match stream.into_std() {
             Ok(stream) => {
-                tokio::task::spawn_blocking(move || handover::give(&stream, &sockets)).await
+                tokio::task::spawn_blocking(move || handover::send_sockets(&stream, &sockets)).await
             }
             Err(error) => Ok(Err(error)),
         };
@@ -255,11 +255,11 @@ impl Server {
     }
 
     async fn retire(&self) {
-        self.forget_socket();
+        self.unlink_socket();
         let successors = self
             .path
             .parent()
-            .map(|folder| others_in(folder, self.generation));
+            .map(|folder| other_generation_sockets(folder, self.generation));
         let binds_port_53 = port_53::is_bound_by_any(&successors.unwrap_or_default());
         let mut plane = self.plane.lock().await;
         if tokio::time::timeout(DRAIN_TIMEOUT, plane.retire(binds_port_53))
@@ -271,7 +271,7 @@ impl Server {
         self.end.cancel();
     }
 
-    fn forget_socket(&self) {
+    fn unlink_socket(&self) {
         // From now on, a daemon finds only the successor's socket, if there is one.
         let _ = fs::remove_file(&self.path);
     }

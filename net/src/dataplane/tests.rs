@@ -187,12 +187,12 @@ async fn calls_to_a_service_without_tasks_are_reported_and_served_later() {
         tokio::task::yield_now().await;
     }
     daemon.sleep(&DesiredActivation::default()).await.unwrap();
-    let mut heard = [0; 11];
+    let mut received = [0; 11];
     let server = server.set_nonblocking(true).map(|()| server).unwrap();
     let server = tokio::net::TcpListener::from_std(server).unwrap();
     let (mut served, _) = server.accept().await.unwrap();
-    served.read_exact(&mut heard).await.unwrap();
-    assert_eq!(&heard, b"first words");
+    served.read_exact(&mut received).await.unwrap();
+    assert_eq!(&received, b"first words");
     served.write_all(b"so be it").await.unwrap();
     drop(served);
     let mut answer = String::new();
@@ -213,8 +213,8 @@ async fn a_process_of_another_generation_hands_over() {
     // Configure it as its own daemon would have.
     let path = socket_in(folder.path(), older);
     let mut stream = tokio::net::UnixStream::connect(path).await.unwrap();
-    let ask = super::message::PlaneRequest::Hold(desired_state.clone());
-    super::message::send(&mut stream, &ask).await.unwrap();
+    let request = super::message::PlaneRequest::Hold(desired_state.clone());
+    super::message::send(&mut stream, &request).await.unwrap();
     super::message::receive::<super::message::PlaneResponse>(&mut stream)
         .await
         .unwrap();
@@ -251,7 +251,7 @@ async fn a_process_of_another_generation_hands_over() {
 }
 
 #[tokio::test]
-async fn a_process_that_does_not_start_is_an_error_with_its_name() {
+async fn start_failure_names_the_program() {
     let folder = tempfile::tempdir().unwrap();
     let mut daemon = remote(folder.path());
     let (desired_state, _server) = holds(&[(Protocol::Tcp, 1)]);

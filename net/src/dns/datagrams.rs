@@ -36,10 +36,10 @@ pub(super) async fn serve(
 ) -> io::Result<()> {
     loop {
         socket.readable().await?;
-        let mut turn = Ok(0);
+        let mut result = Ok(0);
         let again = socket.try_io(Interest::READABLE, || {
-            turn = BATCH_OF_THREAD.with_borrow_mut(|batch| batch.turn(socket, &mut answer));
-            match turn {
+            result = THREAD_BATCH.with_borrow_mut(|batch| batch.process_batch(socket, &mut answer));
+            match result {
                 // A partial batch means that the receive queue is empty. Report `WouldBlock`
                 // directly, which saves the system call that would find that out.
                 Ok(received) if received < BATCH => Err(io::ErrorKind::WouldBlock.into()),
@@ -47,7 +47,7 @@ pub(super) async fn serve(
                 _ => Ok(()),
             }
         });
-        match turn {
+        match result {
             Err(error) if !is_transient(error) => return Err(error.into()),
             // The closure may not have run, if another thread emptied the queue.
             _ => drop(again),
@@ -72,9 +72,9 @@ const fn is_transient(error: Errno) -> bool {
 }
 
 thread_local! {
-    /// The buffers for one batch. All sockets on a thread can share them, because `Batch::turn`
+    /// The buffers for one batch. All sockets on a thread can share them, because `Batch::process_batch`
     /// never yields to another task.
-    static BATCH_OF_THREAD: RefCell<Batch> = RefCell::new(Batch::new());
+    static THREAD_BATCH: RefCell<Batch> = RefCell::new(Batch::new());
 }
 
 struct Batch {
@@ -83,7 +83,7 @@ struct Batch {
     incoming: MultiHeaders<SockaddrIn>,
     outgoing: MultiHeaders<SockaddrIn>,
     /// The sender and length of each query, in order.
-    asked: Vec<(SockaddrIn, usize)>,
+    senders: Vec<(SockaddrIn, usize)>,
     /// The buffer index and length of each response. `destinations` has its address.
     answered: Vec<(usize, usize)>,
     destinations: Vec<Option<SockaddrIn>>,
@@ -96,14 +96,14 @@ impl Batch {
             answers: vec![[0; ANSWER_BYTES]; BATCH],
             incoming: MultiHeaders::preallocate(BATCH, None),
             outgoing: MultiHeaders::preallocate(BATCH, None),
-            asked: Vec::with_capacity(BATCH),
+            senders: Vec::with_capacity(BATCH),
             answered: Vec::with_capacity(BATCH),
             destinations: Vec::with_capacity(BATCH),
         }
     }
 
     /// Receives and answers one batch, and returns the number of queries.
-    fn turn(
+    fn process_batch(
         &mut self,
         socket: &UdpSocket,
         answer: &mut impl FnMut(SocketAddrV4, &[u8], &mut [u8]) -> Reply,
@@ -120,7 +120,7 @@ impl Batch {
             .iter_mut()
             .map(|question| [IoSliceMut::new(question)])
             .collect();
-        self.asked.clear();
+        self.senders.clear();
         let received = recvmmsg(
             socket.as_raw_fd(),
             &mut self.incoming,
@@ -130,17 +130,17 @@ impl Batch {
             None,
         )?;
         for message in received {
-            let nobody = || SockaddrIn::new(0, 0, 0, 0, 0);
-            let from = message.address.unwrap_or_else(nobody);
-            self.asked.push((from, message.bytes));
+            let unspecified = || SockaddrIn::new(0, 0, 0, 0, 0);
+            let from = message.address.unwrap_or_else(unspecified);
+            self.senders.push((from, message.bytes));
         }
-        Ok(self.asked.len())
+        Ok(self.senders.len())
     }
 
     fn answer(&mut self, answer: &mut impl FnMut(SocketAddrV4, &[u8], &mut [u8]) -> Reply) {
         self.answered.clear();
         self.destinations.clear();
-        let all = self.asked.iter().zip(&self.questions);
+        let all = self.senders.iter().zip(&self.questions);
         for (position, ((from, length), question)) in all.enumerate() {
             let Some(question) = question.get(..*length) else {
                 continue;

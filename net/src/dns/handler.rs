@@ -47,7 +47,7 @@ pub(super) struct Shared {
     pub(super) fallback_upstreams: ArcSwap<Vec<SocketAddr>>,
     forwarder: Forwarder,
     /// Incremented with each response, to rotate the addresses of a name.
-    turn: AtomicUsize,
+    rotation: AtomicUsize,
     pub(super) counters: QueryCounters,
     /// Limits the number of concurrent UDP queries on the slow path.
     pub(super) waiting: Slots,
@@ -61,7 +61,7 @@ impl Shared {
             index: ArcSwap::from_pointee(index),
             fallback_upstreams: ArcSwap::from_pointee(upstreams.to_vec()),
             forwarder: Forwarder::new(),
-            turn: AtomicUsize::new(0),
+            rotation: AtomicUsize::new(0),
             counters: QueryCounters::default(),
             waiting: Slots::new(MAX_PENDING, MAX_PENDING_PER_CLIENT),
             connections: Slots::new(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CLIENT),
@@ -106,7 +106,7 @@ impl Handler {
         };
         let index = self.shared.index.load();
         let answer = self.lookup(&index, self.caller(from), question.name(), question.kind);
-        match wire::write(&question, answer, self.next_turn(), buffer) {
+        match wire::write(&question, answer, self.next_rotation(), buffer) {
             Some(length) => {
                 self.shared.counters.note(answer);
                 Reply::Written(length)
@@ -229,8 +229,8 @@ impl Handler {
             Answer::Forward => return None,
             answer @ (Answer::V4(_) | Answer::V6(_)) => {
                 let mut addresses = addresses(answer);
-                let turn = self.next_turn() % addresses.len().max(1);
-                addresses.rotate_left(turn);
+                let rotation = self.next_rotation() % addresses.len().max(1);
+                addresses.rotate_left(rotation);
                 let named = addresses.into_iter().map(|data| record(name, data));
                 records.answers.extend(named);
             }
@@ -238,8 +238,8 @@ impl Handler {
         Some(records)
     }
 
-    fn next_turn(&self) -> usize {
-        self.shared.turn.fetch_add(1, Ordering::Relaxed)
+    fn next_rotation(&self) -> usize {
+        self.shared.rotation.fetch_add(1, Ordering::Relaxed)
     }
 }
 

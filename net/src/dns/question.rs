@@ -8,11 +8,11 @@ use super::{Kind, largest_payload};
 /// Size of the DNS header.
 const HEADER: usize = 12;
 /// Maximum response size without EDNS (RFC 1035, 4.2.1).
-const PLAIN_BYTES: usize = 512;
+const MAX_BYTES_WITHOUT_EDNS: usize = 512;
 /// The longest name in a message (RFC 1035, 2.3.4).
 const NAME_BYTES: usize = 255;
 /// Class IN.
-const INTERNET: [u8; 2] = [0, 1];
+const CLASS_IN: [u8; 2] = [0, 1];
 /// The first bytes of an EDNS record: the root name, then the type OPT (RFC 6891, 6.1.2).
 const OPT: [u8; 3] = [0, 0, 41];
 /// Size of an OPT record without options, in bytes.
@@ -45,7 +45,7 @@ impl<'a> Question<'a> {
         let mut name = [0; NAME_BYTES];
         let (name_length, end) = read_name(message, &mut name)?;
         let (kind, class) = message.get(end..end + 4)?.split_at(2);
-        if class != INTERNET {
+        if class != CLASS_IN {
             return None;
         }
         let (asked, rest) = message.split_at(end + 4);
@@ -70,8 +70,9 @@ impl<'a> Question<'a> {
 
     /// Returns the maximum response size, in bytes.
     pub(super) fn limit(&self) -> usize {
-        self.payload
-            .map_or(PLAIN_BYTES, |payload| usize::from(largest_payload(payload)))
+        self.payload.map_or(MAX_BYTES_WITHOUT_EDNS, |payload| {
+            usize::from(largest_payload(payload))
+        })
     }
 }
 
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_unusual_is_left_to_others() {
+    fn unusual_queries_fall_back_to_the_slow_path() {
         let is_read = |message: &Message| Question::read(&message.to_vec().unwrap()).is_some();
         let plain = message("web.", RecordType::A);
         assert!(is_read(&plain));
@@ -215,7 +216,7 @@ mod tests {
         }
 
         #[test]
-        fn damaged_questions_are_read_or_left(
+        fn corrupt_queries_are_parsed_or_ignored(
             labels in proptest::collection::vec("[a-zA-Z0-9_][a-zA-Z0-9_-]{0,62}", 1..5),
             at in any::<prop::sample::Index>(),
             value in any::<u8>(),

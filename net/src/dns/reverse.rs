@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_backwards() {
+    fn reverse_names_parse_to_addresses() {
         let v4: IpAddr = "10.0.1.11".parse().unwrap();
         assert_eq!(address_of("11.1.0.10.in-addr.arpa"), Some(v4));
         let v6: IpAddr = "fd00::b".parse().unwrap();

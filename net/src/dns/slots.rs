@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub(super) struct Slots {
     taken: Arc<Mutex<Usage>>,
     /// The limit across all clients.
-    most: usize,
+    max_total: usize,
     /// The limit per client.
     max_per_client: usize,
 }
@@ -29,10 +29,10 @@ pub(super) struct Slot {
 }
 
 impl Slots {
-    pub(super) fn new(most: usize, max_per_client: usize) -> Self {
+    pub(super) fn new(max_total: usize, max_per_client: usize) -> Self {
         Self {
             taken: Arc::default(),
-            most,
+            max_total,
             max_per_client,
         }
     }
@@ -41,7 +41,7 @@ impl Slots {
     pub(super) fn take(&self, caller: Ipv4Addr) -> Option<Slot> {
         let mut taken = self.taken.lock();
         let of_caller = taken.by_caller.get(&caller).copied().unwrap_or(0);
-        if taken.all >= self.most || of_caller >= self.max_per_client {
+        if taken.all >= self.max_total || of_caller >= self.max_per_client {
             return None;
         }
         taken.all += 1;
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_caller_cannot_take_all_places() {
+    fn one_client_cannot_take_all_slots() {
         let [greedy, modest] = [1, 2].map(|last| Ipv4Addr::new(10, 0, 0, last));
         let slots = Slots::new(3, 2);
         let first = slots.take(greedy);

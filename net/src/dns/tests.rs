@@ -15,7 +15,7 @@ use crate::overlay::Subnet;
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
 const CALLER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 0, 1, 9), 4000);
-const STRANGER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, 1), 4000);
+const UNKNOWN_CLIENT: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, 1), 4000);
 
 fn table() -> Table {
     let v4 = |last: u8| IpAddr::from([10, 0, 1, last]);
@@ -79,7 +79,7 @@ fn answer_fast(handler: &Handler, from: SocketAddrV4, question: &[u8]) -> Option
     }
 }
 
-fn the_long_way(
+fn slow_path_response(
     handler: &Handler,
     from: SocketAddrV4,
     question: &[u8],
@@ -93,19 +93,19 @@ fn the_long_way(
 
 fn ask(name: &str, kind: RecordType) -> Message {
     let question = question(name, kind, None);
-    let answer = the_long_way(&handler(), CALLER, &question, Protocol::Udp);
+    let answer = slow_path_response(&handler(), CALLER, &question, Protocol::Udp);
     Message::from_vec(&answer.unwrap()).unwrap()
 }
 
 /// Formats a response independently of the order of its answers.
-fn meaning(answer: &[u8]) -> String {
+fn normalize_response(answer: &[u8]) -> String {
     let mut message = Message::from_vec(answer).unwrap();
     message.answers.sort_by_key(ToString::to_string);
     format!("{message:?}")
 }
 
 #[test]
-fn both_ways_give_the_same_answer() {
+fn fast_and_slow_paths_agree() {
     let handler = handler();
     let names = [
         "web.",
@@ -130,14 +130,19 @@ fn both_ways_give_the_same_answer() {
     for name in names {
         for kind in kinds {
             for payload in [None, Some(600), Some(1232), Some(9000)] {
-                for from in [CALLER, STRANGER] {
+                for from in [CALLER, UNKNOWN_CLIENT] {
                     let question = question(name, kind, payload);
                     let Some(short) = answer_fast(&handler, from, &question) else {
                         continue;
                     };
                     taken += 1;
-                    let long = the_long_way(&handler, from, &question, Protocol::Udp).unwrap();
-                    assert_eq!(meaning(&short), meaning(&long), "{name} {kind}");
+                    let long =
+                        slow_path_response(&handler, from, &question, Protocol::Udp).unwrap();
+                    assert_eq!(
+                        normalize_response(&short),
+                        normalize_response(&long),
+                        "{name} {kind}"
+                    );
                 }
             }
         }
@@ -153,7 +158,7 @@ fn large_responses_are_truncated_and_complete_over_tcp() {
     let question = question("tasks.many.", RecordType::A, Some(1232));
     assert!(answer_fast(&handler, CALLER, &question).is_none());
     let read = |protocol| {
-        let answer = the_long_way(&handler, CALLER, &question, protocol).unwrap();
+        let answer = slow_path_response(&handler, CALLER, &question, protocol).unwrap();
         Message::from_vec(&answer).unwrap()
     };
     let cut = read(Protocol::Udp);
@@ -180,7 +185,7 @@ fn a_service_is_found_with_its_ports_and_addresses() {
 }
 
 #[test]
-fn addresses_come_first_in_turn_both_ways() {
+fn addresses_rotate_on_both_paths() {
     let handler = handler();
     let question = question("tasks.web.", RecordType::A, None);
     let first = |answer: Vec<u8>| {
@@ -194,7 +199,7 @@ fn addresses_come_first_in_turn_both_ways() {
     let mut seen: Vec<u8> = (0..5)
         .flat_map(|_| {
             let short = answer_fast(&handler, CALLER, &question).unwrap();
-            let long = the_long_way(&handler, CALLER, &question, Protocol::Udp).unwrap();
+            let long = slow_path_response(&handler, CALLER, &question, Protocol::Udp).unwrap();
             [first(short), first(long)]
         })
         .collect();
@@ -206,18 +211,18 @@ fn addresses_come_first_in_turn_both_ways() {
 fn malformed_messages_get_an_error_unless_they_are_responses() {
     let mut question = question("web.", RecordType::A, None);
     question.truncate(14);
-    let answer = the_long_way(&handler(), CALLER, &question, Protocol::Udp).unwrap();
+    let answer = slow_path_response(&handler(), CALLER, &question, Protocol::Udp).unwrap();
     let answer = Message::from_vec(&answer).unwrap();
     assert_eq!(answer.metadata.response_code, ResponseCode::FormErr);
     assert_eq!(answer.metadata.id, 77);
     question[2] |= 0x80;
-    assert!(the_long_way(&handler(), CALLER, &question, Protocol::Udp).is_none());
-    assert!(the_long_way(&handler(), CALLER, &question[..11], Protocol::Udp).is_none());
+    assert!(slow_path_response(&handler(), CALLER, &question, Protocol::Udp).is_none());
+    assert!(slow_path_response(&handler(), CALLER, &question[..11], Protocol::Udp).is_none());
 }
 
 proptest! {
     #[test]
-    fn hostile_messages_are_survived_and_both_ways_agree(
+    fn fast_and_slow_paths_agree_on_hostile_messages(
         name in prop_oneof![
             "[a-z0-9_.-]{0,40}",
             prop::sample::select(vec!["web.", "Tasks.web.", "11.1.0.10.in-addr.arpa.", "gone."])
@@ -234,16 +239,16 @@ proptest! {
             question[at] = value;
         }
         let handler = handler();
-        let long = the_long_way(&handler, CALLER, &question, Protocol::Udp);
+        let long = slow_path_response(&handler, CALLER, &question, Protocol::Udp);
         if let Some(short) = answer_fast(&handler, CALLER, &question) {
-            prop_assert_eq!(meaning(&short), meaning(&long.unwrap()));
+            prop_assert_eq!(normalize_response(&short), normalize_response(&long.unwrap()));
         }
     }
 
     #[test]
-    fn any_bytes_are_survived(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let handler = handler();
-        let long = the_long_way(&handler, CALLER, &bytes, Protocol::Udp);
+        let long = slow_path_response(&handler, CALLER, &bytes, Protocol::Udp);
         if let Some(answer) = long.or(answer_fast(&handler, CALLER, &bytes)) {
             prop_assert!(answer[2] & 0x80 != 0, "responses are not treated as queries");
         }
@@ -295,8 +300,8 @@ fn an_unknown_name_in_the_zone_is_denied_with_authority_on_both_paths() {
     for intercepted in [None, Some(*CALLER.ip())] {
         handler.intercepted = intercepted;
         let short = answer_fast(&handler, CALLER, &question).unwrap();
-        let long = the_long_way(&handler, CALLER, &question, Protocol::Udp).unwrap();
-        assert_eq!(meaning(&short), meaning(&long));
+        let long = slow_path_response(&handler, CALLER, &question, Protocol::Udp).unwrap();
+        assert_eq!(normalize_response(&short), normalize_response(&long));
         let metadata = Message::from_vec(&short).unwrap().metadata;
         assert_eq!(
             (metadata.response_code, metadata.authoritative),
@@ -331,7 +336,7 @@ fn aliases_are_followed_within_the_cluster() {
         ("cycle", RecordType::A, ResponseCode::ServFail, ""),
     ] {
         let question = question(&format!("{name}.cluster.local."), kind, None);
-        let response = the_long_way(&handler, CALLER, &question, Protocol::Udp).unwrap();
+        let response = slow_path_response(&handler, CALLER, &question, Protocol::Udp).unwrap();
         assert_eq!(answers_of(&response), (code, data.to_owned()), "{name}");
     }
 }

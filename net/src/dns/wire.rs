@@ -4,7 +4,7 @@ use super::question::Question;
 use super::{Answer, TTL_S, largest_payload};
 
 /// A compression pointer to the name in the question (RFC 1035, 4.1.4).
-const SAME_NAME: [u8; 2] = [0xc0, 12];
+const QUESTION_NAME_POINTER: [u8; 2] = [0xc0, 12];
 /// Record types.
 const A: u16 = 1;
 const AAAA: u16 = 28;
@@ -15,12 +15,12 @@ const NAME_ERROR: u8 = 3;
 const REFUSED: u8 = 5;
 
 /// Writes the response to `question` into `buffer` and returns its length. Returns `None` if it
-/// does not fit or needs the slow path. `turn` is a round-robin counter that selects which address
+/// does not fit or needs the slow path. `rotation` is a round-robin counter that selects which address
 /// is listed first.
 pub(super) fn write(
     question: &Question<'_>,
     answer: Answer<'_>,
-    turn: usize,
+    rotation: usize,
     buffer: &mut [u8],
 ) -> Option<usize> {
     let limit = question.limit().min(buffer.len());
@@ -31,11 +31,11 @@ pub(super) fn write(
     message.put(question.asked)?;
     let (code, records) = match answer {
         Answer::V4(addresses) => {
-            let in_turn = rotated(addresses, turn);
+            let in_turn = rotated(addresses, rotation);
             (NO_ERROR, message.records(A, in_turn.map(|it| it.octets()))?)
         }
         Answer::V6(addresses) => {
-            let in_turn = rotated(addresses, turn);
+            let in_turn = rotated(addresses, rotation);
             let records = message.records(AAAA, in_turn.map(|it| it.octets()))?;
             (NO_ERROR, records)
         }
@@ -60,9 +60,9 @@ pub(super) fn write(
     Some(length)
 }
 
-/// Iterates over all items, starting at index `turn` modulo their number and wrapping around.
-fn rotated<T>(all: &[T], turn: usize) -> impl Iterator<Item = &T> {
-    let (later, first) = all.split_at(turn % all.len().max(1));
+/// Iterates over all items, starting at index `rotation` modulo their number and wrapping around.
+fn rotated<T>(all: &[T], rotation: usize) -> impl Iterator<Item = &T> {
+    let (later, first) = all.split_at(rotation % all.len().max(1));
     first.iter().chain(later)
 }
 
@@ -83,7 +83,7 @@ impl Writer<'_> {
 
     /// Writes the header of a record for the queried name.
     fn record(&mut self, kind: u16, data_bytes: u16) -> Option<()> {
-        self.put(&SAME_NAME)?;
+        self.put(&QUESTION_NAME_POINTER)?;
         self.put(&kind.to_be_bytes())?;
         self.put(&[0, 1])?;
         self.put(&TTL_S.to_be_bytes())?;

@@ -57,10 +57,10 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Reader<T> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<BoundedVec<T>, A::Error> {
         let claimed = items.size_hint().unwrap_or(0);
-        let mut few = Vec::with_capacity(claimed.min(MAX_PREALLOCATED));
+        let mut elements = Vec::with_capacity(claimed.min(MAX_PREALLOCATED));
         while let Some(item) = items.next_element()? {
-            few.push(item);
+            elements.push(item);
         }
-        Ok(BoundedVec(few))
+        Ok(BoundedVec(elements))
     }
 }

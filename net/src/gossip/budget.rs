@@ -9,7 +9,7 @@ pub(super) struct Budget {
     per_second: u32,
     most: i64,
     left: i64,
-    filled: Time,
+    refilled_at: Time,
 }
 
 /// Delay before an exhausted budget is checked again.
@@ -21,17 +21,17 @@ impl Budget {
             per_second,
             most: i64::from(most),
             left: i64::from(most),
-            filled: now,
+            refilled_at: now,
         }
     }
 
     /// Returns whether sending is allowed. The cost is charged afterwards, when it is known.
     pub(super) fn allows(&mut self, now: Time) -> bool {
-        let elapsed = now.since(self.filled).as_micros().min(60_000_000) as i64;
+        let elapsed = now.since(self.refilled_at).as_micros().min(60_000_000) as i64;
         let gained = elapsed * i64::from(self.per_second) / 1_000_000;
         if gained > 0 {
             self.left = self.most.min(self.left + gained);
-            self.filled = now;
+            self.refilled_at = now;
         }
         self.left > 0
     }
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_gives_its_rate_and_no_more() {
+    fn budget_enforces_its_rate() {
         let mut budget = Budget::new(1_000, 500, Time::ZERO);
         let mut sent = 0;
         for ms in 0..10_000 {

@@ -21,7 +21,7 @@ const SKIP_KERNEL_PROBE_EVERY: u64 = 6;
 
 impl Gossip {
     /// Records a neighbour's view hash, and schedules a comparison if it differs.
-    pub(super) fn compare_later(&mut self, from: MemberIndex, view: u64) {
+    pub(super) fn schedule_comparison(&mut self, from: MemberIndex, view: u64) {
         let own = self.table.view();
         let due = self.clock.now() + self.timing.settle;
         let Some(link) = self.link(from) else {
@@ -41,16 +41,16 @@ impl Gossip {
             return;
         }
         let own = self.table.view();
-        let next = self.compared + self.timing.compare;
-        if view != own && self.compared != Time::ZERO && now < next {
+        let next = self.compared_at + self.timing.compare;
+        if view != own && self.compared_at != Time::ZERO && now < next {
             self.links[at].differs = Some((next, view));
             return;
         }
         self.links[at].differs = None;
         if view != own && self.budget.allows(now) {
-            self.compared = now;
+            self.compared_at = now;
             let hashes: BoundedVec<[u8; 4]> = self.table.buckets().collect();
-            let to = self.links[at].seat;
+            let to = self.links[at].index;
             self.enqueue(to, &Message::Buckets { hashes });
         }
     }
@@ -68,14 +68,14 @@ impl Gossip {
         }
         // Start at a random member. The response is limited to `MAX_SUMMARIES`, and every member
         // must eventually be covered.
-        let count = self.table.roster.len() as u64;
+        let count = self.table.member_rings.len() as u64;
         let start = self.rng.below(count);
-        let seats = (start..count)
+        let indexes = (start..count)
             .chain(0..start)
-            .map(|seat| seat as MemberIndex);
-        let briefs: Vec<NodeSummary> = seats
-            .filter(|seat| differing.contain(self.table.roster.id(*seat)))
-            .map(|seat| self.brief(seat))
+            .map(|index| index as MemberIndex);
+        let briefs: Vec<NodeSummary> = indexes
+            .filter(|index| differing.contain(self.table.member_rings.id(*index)))
+            .map(|index| self.brief(index))
             .take(MAX_SUMMARIES)
             .collect();
         for some in briefs.chunks(SUMMARIES_PER_MESSAGE) {
@@ -84,29 +84,29 @@ impl Gossip {
         }
     }
 
-    /// Handles the summary that the peer `from` sent about the member `seat`. Adopts it if it is
+    /// Handles the summary that the peer `from` sent about the member `index`. Adopts it if it is
     /// newer than the local record, and sends the peer a correction if it is older.
-    pub(super) fn compare_brief(
+    pub(super) fn on_summary(
         &mut self,
         from: MemberIndex,
-        seat: MemberIndex,
+        index: MemberIndex,
         theirs: &NodeSummary,
     ) {
-        if Some(seat) == self.me {
-            self.compare_myself(theirs.life, theirs.version);
+        if Some(index) == self.me {
+            self.check_own_record(theirs.life, theirs.version);
             if theirs.dead {
-                self.suspect(seat, theirs.life, from, Kernel::Unknown, Some(from));
+                self.suspect(index, theirs.life, from, Kernel::Unknown, Some(from));
             }
         } else if theirs.dead {
             // Treat the reported death only as a suspicion. The member may have been unreachable
             // from just one side of a partition.
-            self.declared_dead(seat, theirs.life, from);
+            self.declared_dead(index, theirs.life, from);
         } else {
-            self.meet(seat, theirs.life, Some(from));
+            self.observe_incarnation(index, theirs.life, Some(from));
         }
-        let mine = self.brief(seat);
+        let mine = self.brief(index);
         let same_start = mine.life.start == theirs.life.start;
-        if same_start && theirs.version > mine.version && Some(seat) != self.me {
+        if same_start && theirs.version > mine.version && Some(index) != self.me {
             let want = Message::Want {
                 node: theirs.node,
                 start: mine.life.start,
@@ -123,34 +123,40 @@ impl Gossip {
                 return;
             }
             let since = if same_start { theirs.version } else { 0 };
-            self.send_delta(from, seat, since);
+            self.send_delta(from, index, since);
         }
     }
 
-    /// Sends every neighbour the local summary of the member `seat`. A neighbour that knows a later
+    /// Sends every neighbour the local summary of the member `index`. A neighbour that knows a later
     /// incarnation of that member responds with it.
-    pub(super) fn request_all_about(&mut self, seat: MemberIndex) {
+    pub(super) fn query_neighbours_about(&mut self, index: MemberIndex) {
         for at in 0..self.links.len() {
-            let to = self.links[at].seat;
-            let briefs = [self.brief(seat)].into_iter().collect();
+            let to = self.links[at].index;
+            let briefs = [self.brief(index)].into_iter().collect();
             self.enqueue(to, &Message::Summary { briefs });
         }
     }
 
-    /// Handles a request from the peer `from` for the facts of the member `seat`. A request of a
+    /// Handles a request from the peer `from` for the facts of the member `index`. A request of a
     /// few bytes can cause a large response, so it is dropped when the send budget is exhausted.
     /// The next view comparison repairs the difference.
-    pub(super) fn wanted(&mut self, from: MemberIndex, seat: MemberIndex, start: u64, since: u64) {
+    pub(super) fn on_facts_request(
+        &mut self,
+        from: MemberIndex,
+        index: MemberIndex,
+        start: u64,
+        since: u64,
+    ) {
         if !self.budget.allows(self.clock.now()) {
             return;
         }
-        let record = self.table.get(seat);
+        let record = self.table.get(index);
         let since = if record.life.start == start { since } else { 0 };
         if record.dead.is_none() {
-            self.send_delta(from, seat, since);
+            self.send_delta(from, index, since);
         } else if record.version > since {
             // For a dead node, send its last known facts.
-            let pieces = record.news(self.table.roster.id(seat), since);
+            let pieces = record.news(self.table.member_rings.id(index), since);
             for news in pieces {
                 self.enqueue(from, &Message::News(news));
             }
@@ -166,23 +172,23 @@ impl Gossip {
             return;
         }
         let chosen = self.rng.below(dead) as usize;
-        let seats = 0..self.table.roster.len() as MemberIndex;
-        let found = seats.filter(|it| !self.table.is_up(*it)).nth(chosen);
-        let Some(seat) = found else { return };
+        let indexes = 0..self.table.member_rings.len() as MemberIndex;
+        let found = indexes.filter(|it| !self.table.is_up(*it)).nth(chosen);
+        let Some(index) = found else { return };
         if self.rng.below(SKIP_KERNEL_PROBE_EVERY) == 0 {
-            self.probe_dead_node(seat);
+            self.probe_dead_node(index);
         } else {
-            self.probe_kernel(seat);
+            self.probe_kernel(index);
         }
     }
 
-    pub(super) fn probe_dead_node(&mut self, seat: MemberIndex) {
-        self.enqueue(seat, &Message::Ping { number: 0 });
+    pub(super) fn probe_dead_node(&mut self, index: MemberIndex) {
+        self.enqueue(index, &Message::Ping { number: 0 });
     }
 
-    fn brief(&self, seat: MemberIndex) -> NodeSummary {
-        let record = self.table.get(seat);
-        let node: NodeId = self.table.roster.id(seat);
+    fn brief(&self, index: MemberIndex) -> NodeSummary {
+        let record = self.table.get(index);
+        let node: NodeId = self.table.member_rings.id(index);
         NodeSummary {
             node,
             life: record.life,

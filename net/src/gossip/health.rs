@@ -10,19 +10,19 @@ pub(super) struct Health {
     score: u32,
 }
 
-const WORST: u32 = 4;
+const MAX_SCORE: u32 = 4;
 
 impl Health {
-    pub(super) fn worse(&mut self) {
-        self.score = WORST.min(self.score + 1);
+    pub(super) fn degrade(&mut self) {
+        self.score = MAX_SCORE.min(self.score + 1);
     }
 
-    pub(super) fn better(&mut self) {
+    pub(super) fn improve(&mut self) {
         self.score = self.score.saturating_sub(1);
     }
 
     /// Scales a timeout by the score.
-    pub(super) fn stretch(&self, time: Duration) -> Duration {
+    pub(super) fn scale_timeout(&self, time: Duration) -> Duration {
         time + time.mul_f64(0.25) * self.score
     }
 }

@@ -9,7 +9,7 @@ use super::time::Time;
 
 #[derive(Debug)]
 pub(super) struct Link {
-    pub(super) seat: MemberIndex,
+    pub(super) index: MemberIndex,
     /// The neighbour is adjacent on a ring, so updates are pushed to it immediately.
     pub(super) adjacent: bool,
     pub(super) heard: Time,
@@ -68,14 +68,14 @@ pub(super) struct Queue {
 #[derive(Debug, Default)]
 pub(super) struct Update {
     /// If set, send the member's liveness and all its facts that are newer than this version.
-    pub(super) news_since: Option<u64>,
+    pub(super) delta_since: Option<u64>,
     pub(super) suspicions: Vec<(MemberIndex, Kernel)>,
 }
 
 impl Link {
     pub(super) fn new(neighbour: Neighbour, now: Time, beat: Time) -> Self {
         Self {
-            seat: neighbour.seat,
+            index: neighbour.index,
             adjacent: neighbour.adjacent,
             heard: now,
             beat,
@@ -95,16 +95,19 @@ impl Link {
 
     /// Translates the stored member indexes with `moved` after a membership change. Returns `false`
     /// if the neighbour is no longer a member.
-    pub(super) fn move_to(&mut self, moved: impl Fn(MemberIndex) -> Option<MemberIndex>) -> bool {
+    pub(super) fn remap_indexes(
+        &mut self,
+        moved: impl Fn(MemberIndex) -> Option<MemberIndex>,
+    ) -> bool {
         // Anti-entropy recovers the updates that were not sent.
         self.queue = Queue::default();
-        if let Some(look) = &mut self.active_probe {
-            let relays = look.relays.iter();
-            look.relays = relays.filter_map(|seat| moved(*seat)).collect();
+        if let Some(probe) = &mut self.active_probe {
+            let relays = probe.relays.iter();
+            probe.relays = relays.filter_map(|index| moved(*index)).collect();
         }
-        let seat = moved(self.seat);
-        self.seat = seat.unwrap_or(self.seat);
-        seat.is_some()
+        let index = moved(self.index);
+        self.index = index.unwrap_or(self.index);
+        index.is_some()
     }
 
     /// Records that a ping is sent now, and returns its sequence number.
@@ -163,16 +166,16 @@ impl ActiveProbe {
 }
 
 impl Queue {
-    pub(super) fn add_news(&mut self, about: MemberIndex, since: u64, urgent: bool) {
+    pub(super) fn add_delta(&mut self, about: MemberIndex, since: u64, urgent: bool) {
         let update = self.about.entry(about).or_default();
-        let since = update.news_since.map_or(since, |known| known.min(since));
-        update.news_since = Some(since);
+        let since = update.delta_since.map_or(since, |known| known.min(since));
+        update.delta_since = Some(since);
         self.urgent |= urgent;
     }
 
     pub(super) fn add_suspicion(&mut self, about: MemberIndex, by: MemberIndex, kernel: Kernel) {
         let update = self.about.entry(about).or_default();
-        update.suspicions.retain(|(seat, _)| *seat != by);
+        update.suspicions.retain(|(index, _)| *index != by);
         update.suspicions.push((by, kernel));
         self.urgent = true;
     }
@@ -191,9 +194,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_that_a_connection_takes_is_no_round_trip() {
+    fn connect_time_is_excluded_from_round_trip_time() {
         let neighbour = Neighbour {
-            seat: 1,
+            index: 1,
             adjacent: true,
         };
         let mut link = Link::new(neighbour, Time::ZERO, Time::ZERO);

@@ -41,7 +41,7 @@ impl Life {
 
     /// Returns whether the start time is plausible at `now`. Without this check, a peer could
     /// declare a node dead in the highest possible incarnation, which the node could never refute.
-    pub(super) const fn can_have_begun(self, now: u64) -> bool {
+    pub(super) const fn has_plausible_start(self, now: u64) -> bool {
         self.start <= now.saturating_add(MAX_CLOCK_LEAD)
     }
 
@@ -76,12 +76,12 @@ mod tests {
     fn live_node_can_refute_any_claim() {
         let living = NodeId(1);
         let other = NodeId(2);
-        let liar = NodeId(3);
-        let roster = Arc::new(MemberRings::new([living, other, liar]));
+        let forger = NodeId(3);
+        let member_rings = Arc::new(MemberRings::new([living, other, forger]));
         let mut now = Time::from_micros(1_000_000);
         let mut nodes = [living, other].map(|id| {
             let mut gossip = Gossip::new(id, 1, 1, Timing::default(), now);
-            gossip.set_members(now, Arc::clone(&roster));
+            gossip.set_members(now, Arc::clone(&member_rings));
             (id, gossip)
         });
         for start in [MAX_CLOCK_LEAD, u64::MAX] {
@@ -95,9 +95,9 @@ mod tests {
                 life,
                 reason: Reason::Silent,
             });
-            let lie = packet.into_bytes();
+            let forged = packet.into_bytes();
             for (_, gossip) in &mut nodes {
-                gossip.receive(now, liar, &lie);
+                gossip.receive(now, forger, &forged);
             }
             for _ in 0..50 {
                 now += Duration::from_millis(10);

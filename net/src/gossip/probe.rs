@@ -20,7 +20,7 @@ pub(super) struct IndirectProbe {
 const MAX_INDIRECT_PROBES: usize = 32;
 const INDIRECT_PROBE_TTL: Duration = Duration::from_secs(1);
 /// Time after a neighbour's last datagram during which it counts as alive without a probe.
-const FRESH: Duration = Duration::from_millis(50);
+const RECENT_CONTACT: Duration = Duration::from_millis(50);
 /// How late a neighbour's heartbeat may be before this node stops waiting for it and sends its own.
 const HEARTBEAT_SLACK: Duration = Duration::from_millis(30);
 /// Number of common neighbours that are asked to probe indirectly.
@@ -32,34 +32,34 @@ impl Gossip {
     /// Records that a datagram of any kind arrived from `from`.
     pub(super) fn heard(&mut self, from: MemberIndex) {
         let now = self.clock.now();
-        let mut was_looked_at = false;
+        let mut was_probed = false;
         if let Some(link) = self.link(from) {
             link.heard = now;
-            was_looked_at = link.active_probe.take().is_some();
+            was_probed = link.active_probe.take().is_some();
         }
-        if was_looked_at {
-            self.health.better();
+        if was_probed {
+            self.health.improve();
         }
         self.answer_indirect_probes(from);
         self.notify_suspect(from);
     }
 
-    pub(super) fn record_kernel_reply(&mut self, seat: MemberIndex) {
+    pub(super) fn record_kernel_reply(&mut self, index: MemberIndex) {
         let mut retract = false;
-        if let Some(link) = self.link(seat) {
+        if let Some(link) = self.link(index) {
             link.kernel.answers = true;
             link.kernel.probes_left = 0;
-            if let Some(look) = &mut link.active_probe {
-                look.kernel_answered = true;
-                retract = look.accused;
+            if let Some(probe) = &mut link.active_probe {
+                probe.kernel_answered = true;
+                retract = probe.accused;
             }
         }
         if retract {
-            let life = self.table.get(seat).life;
-            self.suspect_myself(seat, life, Kernel::Answers);
+            let life = self.table.get(index).life;
+            self.raise_suspicion(index, life, Kernel::Answers);
         }
-        if !self.table.is_up(seat) {
-            self.probe_dead_node(seat);
+        if !self.table.is_up(index) {
+            self.probe_dead_node(index);
         }
     }
 
@@ -67,11 +67,11 @@ impl Gossip {
     /// indirect probe).
     pub(super) fn asked(&mut self, by: MemberIndex, about: MemberIndex) {
         let now = self.clock.now();
-        let id = self.table.roster.id(about);
+        let id = self.table.member_rings.id(about);
         let Some(link) = self.link(about) else {
             return;
         };
-        if now.since(link.heard) <= FRESH {
+        if now.since(link.heard) <= RECENT_CONTACT {
             return self.enqueue(by, &Message::Heard { about: id });
         }
         self.enqueue(by, &Message::Trying { about: id });
@@ -85,47 +85,52 @@ impl Gossip {
 
     /// Handles the response of `by` to a request for an indirect probe of `about`. `heard` is true
     /// if `by` reached that member, and false if it is still trying.
-    pub(super) fn relayed(&mut self, by: MemberIndex, about: MemberIndex, heard: bool) {
+    pub(super) fn on_indirect_probe_response(
+        &mut self,
+        by: MemberIndex,
+        about: MemberIndex,
+        heard: bool,
+    ) {
         let now = self.clock.now();
         let Some(link) = self.link(about) else {
             return;
         };
-        let Some(look) = &mut link.active_probe else {
+        let Some(probe) = &mut link.active_probe else {
             return;
         };
-        if !look.relays.contains(&by) {
+        if !probe.relays.contains(&by) {
             return;
         }
-        look.relay_answered = true;
-        if heard && !look.accused {
+        probe.relay_answered = true;
+        if heard && !probe.accused {
             link.heard = now;
             link.active_probe = None;
             self.answer_indirect_probes(about);
         }
     }
 
-    /// Probes the member `seat` if it is a neighbour of the local node. Otherwise requests a probe
+    /// Probes the member `index` if it is a neighbour of the local node. Otherwise requests a probe
     /// from some of that member's own neighbours.
-    pub(super) fn doubted(&mut self, seat: MemberIndex) {
-        if self.link(seat).is_some() {
-            return self.start_probe(seat);
+    pub(super) fn verify_liveness(&mut self, index: MemberIndex) {
+        if self.link(index).is_some() {
+            return self.start_probe(index);
         }
-        let about = self.table.roster.id(seat);
-        let up = |seat: MemberIndex| self.table.is_up(seat);
-        let around = self.table.roster.neighbours(seat, up);
+        let about = self.table.member_rings.id(index);
+        let up = |index: MemberIndex| self.table.is_up(index);
+        let around = self.table.member_rings.neighbours(index, up);
         for neighbour in around.iter().take(RELAYS) {
-            self.enqueue(neighbour.seat, &Message::Ask { about });
+            self.enqueue(neighbour.index, &Message::Ask { about });
         }
     }
 
     /// Starts a probe, unless one is running or the node was just heard from.
-    pub(super) fn start_probe(&mut self, seat: MemberIndex) {
+    pub(super) fn start_probe(&mut self, index: MemberIndex) {
         let now = self.clock.now();
-        let shared = self.shared_with(seat);
-        let Some(link) = self.link(seat) else {
+        let shared = self.common_neighbours(index);
+        let Some(link) = self.link(index) else {
             return;
         };
-        if link.active_probe.is_none() && now.since(link.heard) > FRESH {
+        if link.active_probe.is_none() && now.since(link.heard) > RECENT_CONTACT {
             link.active_probe = Some(ActiveProbe::new(now, shared));
         }
     }
@@ -136,9 +141,9 @@ impl Gossip {
         for at in 0..self.links.len() {
             self.beat(at, now);
             self.first_kernel_probe(at, now);
-            let silence = self.health.stretch(self.timing.silence);
+            let silence = self.health.scale_timeout(self.timing.silence);
             if now >= self.links[at].heard + silence {
-                self.start_probe(self.links[at].seat);
+                self.start_probe(self.links[at].index);
             }
             self.next_round(at, now);
             self.compare_if_due(at, now);
@@ -149,19 +154,19 @@ impl Gossip {
             self.knock = now + self.timing.knock;
             self.probe_dead_nodes();
         }
-        if now >= self.healed + HEALTH_RECOVERY_INTERVAL {
-            self.healed = now;
-            self.health.better();
+        if now >= self.health_recovered_at + HEALTH_RECOVERY_INTERVAL {
+            self.health_recovered_at = now;
+            self.health.improve();
         }
     }
 
     pub(super) fn next_tick(&self) -> Time {
-        let silence = self.health.stretch(self.timing.silence);
+        let silence = self.health.scale_timeout(self.timing.silence);
         let of_links = self.links.iter().flat_map(|link| {
-            let look = link.active_probe.as_ref();
+            let probe = link.active_probe.as_ref();
             [
                 Some(link.beat),
-                Some(look.map_or(link.heard + silence, |look| look.next)),
+                Some(probe.map_or(link.heard + silence, |probe| probe.next)),
                 link.differs.map(|(due, _)| due),
                 (link.kernel.probes_left > 0).then_some(link.kernel.next),
             ]
@@ -173,27 +178,27 @@ impl Gossip {
     }
 
     /// Handles a pause of this process. Others may suspect it, so heartbeats are sent immediately.
-    pub(super) fn was_stopped(&mut self) {
+    pub(super) fn on_process_pause(&mut self) {
         let now = self.clock.now();
-        self.health.worse();
+        self.health.degrade();
         for link in &mut self.links {
             link.beat = now - self.timing.beat;
         }
     }
 
     /// Recomputes the neighbours.
-    pub(super) fn relink(&mut self) {
+    pub(super) fn recompute_neighbours(&mut self) {
         let now = self.clock.now();
         let around = match self.me {
             Some(me) => {
-                let up = |seat: MemberIndex| self.table.is_up(seat);
-                self.table.roster.neighbours(me, up)
+                let up = |index: MemberIndex| self.table.is_up(index);
+                self.table.member_rings.neighbours(me, up)
             }
             None => Vec::new(),
         };
         let mut before = std::mem::take(&mut self.links);
         for neighbour in around {
-            let known = before.iter().position(|link| link.seat == neighbour.seat);
+            let known = before.iter().position(|link| link.index == neighbour.index);
             if let Some(at) = known {
                 let mut link = before.swap_remove(at);
                 link.adjacent = neighbour.adjacent;
@@ -204,7 +209,7 @@ impl Gossip {
                 let mut link = Link::new(neighbour, now, now + first);
                 let number = link.ping(now);
                 self.links.push(link);
-                self.enqueue(neighbour.seat, &Message::Ping { number });
+                self.enqueue(neighbour.index, &Message::Ping { number });
             }
         }
     }
@@ -224,7 +229,7 @@ impl Gossip {
             let sooner = self.rng.below(half.as_micros() as u64);
             link.beat = now + half + Duration::from_micros(sooner);
         }
-        let to = link.seat;
+        let to = link.index;
         self.enqueue(to, &Message::Heartbeat { view });
     }
 
@@ -249,68 +254,68 @@ impl Gossip {
         if link.kernel.probes_left > 0 && now >= link.kernel.next {
             link.kernel.probes_left -= 1;
             link.kernel.next = now + KERNEL_PAUSE;
-            let seat = link.seat;
-            self.probe_kernel(seat);
+            let index = link.index;
+            self.probe_kernel(index);
         }
     }
 
     fn next_round(&mut self, at: usize, now: Time) {
         let link = &mut self.links[at];
-        let pause = self.health.stretch(link.round(self.timing.round));
-        let seat = link.seat;
-        let Some(look) = &mut link.active_probe else {
+        let pause = self.health.scale_timeout(link.round(self.timing.round));
+        let index = link.index;
+        let Some(probe) = &mut link.active_probe else {
             return;
         };
-        if now < look.next {
+        if now < probe.next {
             return;
         }
-        look.round += 1;
-        if look.round <= self.timing.rounds {
-            look.next = now + pause;
-            let probe_kernel = !look.kernel_answered;
+        probe.round += 1;
+        if probe.round <= self.timing.rounds {
+            probe.next = now + pause;
+            let probe_kernel = !probe.kernel_answered;
             // Request indirect probes only from the second ping on, because the first ping may just
             // have been lost.
-            let relays = match look.round {
+            let relays = match probe.round {
                 0 | 1 => Vec::new(),
-                _ => look.relays.clone(),
+                _ => probe.relays.clone(),
             };
             let number = link.ping(now);
-            self.enqueue(seat, &Message::Ping { number });
+            self.enqueue(index, &Message::Ping { number });
             if probe_kernel {
-                self.probe_kernel(seat);
+                self.probe_kernel(index);
             }
-            let about = self.table.roster.id(seat);
+            let about = self.table.member_rings.id(index);
             for relay in relays {
                 self.enqueue(relay, &Message::Ask { about });
             }
             return;
         }
         // Keep pinging slowly, to notice if the node comes back.
-        look.next = now + self.timing.beat;
-        let first = !std::mem::replace(&mut look.accused, true);
-        let alone = !look.relays.is_empty() && !look.relay_answered;
-        let answered = look.kernel_answered;
+        probe.next = now + self.timing.beat;
+        let first = !std::mem::replace(&mut probe.accused, true);
+        let alone = !probe.relays.is_empty() && !probe.relay_answered;
+        let answered = probe.kernel_answered;
         let kernel = link.evidence(answered);
         let number = link.ping(now);
-        self.enqueue(seat, &Message::Ping { number });
+        self.enqueue(index, &Message::Ping { number });
         if first {
             if alone {
-                self.health.worse();
+                self.health.degrade();
             }
-            let life = self.table.get(seat).life;
-            self.suspect_myself(seat, life, kernel);
+            let life = self.table.get(index).life;
+            self.raise_suspicion(index, life, kernel);
         }
     }
 
     /// Returns up to `RELAYS` members that are neighbours of both the local node and the member
-    /// `seat`.
-    fn shared_with(&self, seat: MemberIndex) -> Vec<MemberIndex> {
+    /// `index`.
+    fn common_neighbours(&self, index: MemberIndex) -> Vec<MemberIndex> {
         let around = self
             .table
-            .roster
-            .neighbours(seat, |seat| self.table.is_up(seat));
-        let mine = |seat: MemberIndex| self.links.iter().any(|link| link.seat == seat);
-        let shared = around.iter().map(|it| it.seat).filter(|it| mine(*it));
+            .member_rings
+            .neighbours(index, |index| self.table.is_up(index));
+        let mine = |index: MemberIndex| self.links.iter().any(|link| link.index == index);
+        let shared = around.iter().map(|it| it.index).filter(|it| mine(*it));
         shared.take(RELAYS).collect()
     }
 
@@ -318,7 +323,7 @@ impl Gossip {
         if self.asked.is_empty() {
             return;
         }
-        let id = self.table.roster.id(about);
+        let id = self.table.member_rings.id(about);
         for asked in std::mem::take(&mut self.asked) {
             if asked.about == about {
                 self.enqueue(asked.by, &Message::Heard { about: id });

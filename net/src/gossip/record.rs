@@ -24,7 +24,7 @@ pub(super) struct Record {
 struct Facts {
     by_key: BTreeMap<FactKey, StoredFact>,
     /// The version up to which tombstones have been discarded.
-    forgotten: u64,
+    pruned_version: u64,
 }
 
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl Record {
     /// many facts.
     pub(super) fn set(&mut self, change: Change, now: Time, remember: Duration) -> bool {
         let facts = self.facts.get_or_insert_default();
-        facts.forget(now, remember);
+        facts.prune_tombstones(now, remember);
         if facts.by_key.len() >= MOST_FACTS && !facts.by_key.contains_key(&change.key()) {
             return false;
         }
@@ -75,7 +75,7 @@ impl Record {
 
     /// Moves the record to a later incarnation. If the start time differs, the member has
     /// restarted, so all its facts are discarded. Returns a removal for each discarded fact.
-    pub(super) fn begin(&mut self, life: Life) -> Vec<Change> {
+    pub(super) fn advance_incarnation(&mut self, life: Life) -> Vec<Change> {
         let mut gone = Vec::new();
         if life.start != self.life.start {
             gone = self.facts().map(|it| Change::Gone(it.key())).collect();
@@ -87,9 +87,9 @@ impl Record {
     }
 
     /// Moves the local node to a later incarnation and announces all its facts again.
-    pub(super) fn begin_again(&mut self, life: Life, now: Time) {
+    pub(super) fn reannounce(&mut self, life: Life, now: Time) {
         let message: Vec<Fact> = self.facts().copied().collect();
-        self.begin(life);
+        self.advance_incarnation(life);
         let facts = self.facts.get_or_insert_default();
         for fact in message {
             self.version += 1;
@@ -106,8 +106,8 @@ impl Record {
             return ApplyResult::Gap;
         }
         let facts = self.facts.get_or_insert_default();
-        facts.forget(now, remember);
-        let mut changed = facts.drop_unnamed(news);
+        facts.prune_tombstones(now, remember);
+        let mut changed = facts.remove_unlisted(news);
         let known = self.version;
         let valid =
             |it: &&Stamped| it.version > known && it.version > news.from && it.version <= news.to;
@@ -129,8 +129,8 @@ impl Record {
 
     /// Returns all changes after version `since`, split into consecutive messages.
     pub(super) fn news(&self, node: NodeId, since: u64) -> Vec<NodeDelta> {
-        let forgotten = self.facts.as_ref().map_or(0, |facts| facts.forgotten);
-        let whole = since < forgotten;
+        let pruned_version = self.facts.as_ref().map_or(0, |facts| facts.pruned_version);
+        let whole = since < pruned_version;
         let piece = |from, to, changes| NodeDelta {
             node,
             life: self.life,
@@ -185,7 +185,7 @@ impl Facts {
     /// Removes the stored facts whose version is in the update's range but which the update does
     /// not list, and returns those removals. An update lists everything in its range that is still
     /// current.
-    fn drop_unnamed(&mut self, news: &NodeDelta) -> Vec<Change> {
+    fn remove_unlisted(&mut self, news: &NodeDelta) -> Vec<Change> {
         let mut gone = Vec::new();
         self.by_key.retain(|key, held| {
             let unnamed = held.version > news.from
@@ -200,12 +200,12 @@ impl Facts {
     }
 
     /// Discards tombstones that are older than `remember`.
-    fn forget(&mut self, now: Time, remember: Duration) {
-        let forgotten = &mut self.forgotten;
+    fn prune_tombstones(&mut self, now: Time, remember: Duration) {
+        let pruned_version = &mut self.pruned_version;
         self.by_key.retain(|_, held| {
             let keep = held.change.fact().is_some() || now.since(held.since) < remember;
             if !keep {
-                *forgotten = held.version.max(*forgotten);
+                *pruned_version = held.version.max(*pruned_version);
             }
             keep
         });
@@ -219,7 +219,7 @@ mod tests {
     use super::super::fact::{Phase, TaskId};
     use super::*;
 
-    const REMEMBER: Duration = Duration::from_secs(60);
+    const TOMBSTONE_TTL: Duration = Duration::from_secs(60);
     const NODE: NodeId = NodeId(1);
 
     fn facts(record: &Record) -> Vec<Fact> {
@@ -240,7 +240,7 @@ mod tests {
         /// missed and for however long. Replaying the changes that the replica reported yields its
         /// current facts.
         #[test]
-        fn copies_follow(
+        fn replicas_converge_through_deltas(
             steps in prop::collection::vec((change(), 0..20u64, 0..4u8), 0..200)
         ) {
             let mut own = Record::default();
@@ -249,12 +249,12 @@ mod tests {
             let mut now = Time::ZERO;
             for (change, seconds, luck) in steps {
                 now += Duration::from_secs(seconds);
-                own.set(change, now, REMEMBER);
+                own.set(change, now, TOMBSTONE_TTL);
                 if luck == 0 {
                     continue;
                 }
                 for news in own.news(NODE, copy.version) {
-                    match copy.take(&news, now, REMEMBER) {
+                    match copy.take(&news, now, TOMBSTONE_TTL) {
                         ApplyResult::New(changes) => for change in changes {
                             match change {
                                 Change::Set(fact) => { told.insert(fact.key(), fact); }
@@ -277,27 +277,30 @@ mod tests {
         let mut own = Record::default();
         let mut copy = Record::default();
         for load in 0..3 {
-            own.set(Change::Set(Fact::Load(load)), Time::ZERO, REMEMBER);
+            own.set(Change::Set(Fact::Load(load)), Time::ZERO, TOMBSTONE_TTL);
         }
         let late = own.news(NODE, 2);
-        assert_eq!(copy.take(&late[0], Time::ZERO, REMEMBER), ApplyResult::Gap);
+        assert_eq!(
+            copy.take(&late[0], Time::ZERO, TOMBSTONE_TTL),
+            ApplyResult::Gap
+        );
         assert_eq!(facts(&copy), []);
     }
 
     #[test]
     fn restart_begins_with_an_empty_record() {
         let mut record = Record::default();
-        record.set(Change::Set(Fact::Load(1)), Time::ZERO, REMEMBER);
+        record.set(Change::Set(Fact::Load(1)), Time::ZERO, TOMBSTONE_TTL);
         let refuted = Life {
             start: 0,
             refutations: 1,
         };
-        assert_eq!(record.begin(refuted), []);
-        let gone = record.begin(Life::of_start(1));
+        assert_eq!(record.advance_incarnation(refuted), []);
+        let gone = record.advance_incarnation(Life::of_start(1));
         assert_eq!(gone, [Change::Gone(FactKey::Load)]);
         assert_eq!(record.version, 0);
-        record.set(Change::Set(Fact::Load(2)), Time::ZERO, REMEMBER);
-        record.begin_again(Life::of_start(2), Time::ZERO);
+        record.set(Change::Set(Fact::Load(2)), Time::ZERO, TOMBSTONE_TTL);
+        record.reannounce(Life::of_start(2), Time::ZERO);
         assert_eq!((facts(&record), record.version), (vec![Fact::Load(2)], 1));
     }
 
@@ -306,7 +309,7 @@ mod tests {
         let mut record = Record::default();
         for task in 0..MOST_FACTS as u128 + 10 {
             let change = Change::Set(Fact::Task(TaskId(task), Phase::Serving));
-            let kept = record.set(change, Time::ZERO, REMEMBER);
+            let kept = record.set(change, Time::ZERO, TOMBSTONE_TTL);
             assert_eq!(kept, task < MOST_FACTS as u128);
         }
     }

@@ -26,23 +26,23 @@ struct Ring {
     /// Members in the ring's order.
     order: Vec<MemberIndex>,
     /// Each member's position in `order`.
-    place: Vec<u32>,
+    positions: Vec<u32>,
 }
 
 /// A member's index in the sorted ID list of [`MemberRings`]. Variables of this type are called
-/// `seat`. Indexes change when the membership changes.
+/// `index`. Indexes change when the membership changes.
 pub(super) type MemberIndex = u32;
 
 /// A neighbour of a node on one of the rings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Neighbour {
-    pub(super) seat: MemberIndex,
+    pub(super) index: MemberIndex,
     /// The neighbour is directly next to the node, so updates are pushed to it immediately.
     pub(super) adjacent: bool,
 }
 
 /// Number of neighbours that a node has in each direction on each ring.
-const REACH: usize = 2;
+const NEIGHBOURS_PER_DIRECTION: usize = 2;
 
 impl MemberRings {
     pub fn new(members: impl IntoIterator<Item = NodeId>) -> Self {
@@ -60,34 +60,34 @@ impl MemberRings {
         self.ids.len()
     }
 
-    pub(super) fn seat(&self, id: NodeId) -> Option<MemberIndex> {
+    pub(super) fn index(&self, id: NodeId) -> Option<MemberIndex> {
         self.ids
             .binary_search(&id)
             .ok()
-            .map(|seat| seat as MemberIndex)
+            .map(|index| index as MemberIndex)
     }
 
-    pub(super) fn id(&self, seat: MemberIndex) -> NodeId {
-        self.ids[seat as usize]
+    pub(super) fn id(&self, index: MemberIndex) -> NodeId {
+        self.ids[index as usize]
     }
 
-    /// Returns the neighbours of `seat`. The relation is symmetric as long as all nodes agree on
+    /// Returns the neighbours of `index`. The relation is symmetric as long as all nodes agree on
     /// `up`.
     pub(super) fn neighbours(
         &self,
-        seat: MemberIndex,
+        index: MemberIndex,
         up: impl Fn(MemberIndex) -> bool,
     ) -> Vec<Neighbour> {
-        let mut found: Vec<Neighbour> = Vec::with_capacity(4 * REACH);
+        let mut found: Vec<Neighbour> = Vec::with_capacity(4 * NEIGHBOURS_PER_DIRECTION);
         for ring in &self.rings {
             for forward in [true, false] {
-                let walk = ring.walk(seat, forward).filter(|other| up(*other));
-                for (distance, other) in walk.take(REACH).enumerate() {
+                let walk = ring.walk(index, forward).filter(|other| up(*other));
+                for (distance, other) in walk.take(NEIGHBOURS_PER_DIRECTION).enumerate() {
                     let adjacent = distance == 0;
-                    match found.iter_mut().find(|known| known.seat == other) {
+                    match found.iter_mut().find(|known| known.index == other) {
                         Some(known) => known.adjacent |= adjacent,
                         None => found.push(Neighbour {
-                            seat: other,
+                            index: other,
                             adjacent,
                         }),
                     }
@@ -101,24 +101,24 @@ impl MemberRings {
 
 impl Ring {
     fn new(ids: &[NodeId], ring: u64) -> Self {
-        let key = |seat: &MemberIndex| {
-            let id = ids[*seat as usize];
+        let key = |index: &MemberIndex| {
+            let id = ids[*index as usize];
             let words = [ring, (id.0 >> 64) as u64, id.0 as u64];
             (rng::hash(&words), id)
         };
         let mut order: Vec<MemberIndex> = (0..ids.len() as MemberIndex).collect();
         order.sort_by_cached_key(key);
-        let mut place = vec![0; ids.len()];
-        for (at, seat) in order.iter().enumerate() {
-            place[*seat as usize] = at as u32;
+        let mut positions = vec![0; ids.len()];
+        for (at, index) in order.iter().enumerate() {
+            positions[*index as usize] = at as u32;
         }
-        Self { order, place }
+        Self { order, positions }
     }
 
-    /// Iterates over all other members, starting next to `seat`.
-    fn walk(&self, seat: MemberIndex, forward: bool) -> impl Iterator<Item = MemberIndex> + '_ {
+    /// Iterates over all other members, starting next to `index`.
+    fn walk(&self, index: MemberIndex, forward: bool) -> impl Iterator<Item = MemberIndex> + '_ {
         let count = self.order.len();
-        let start = self.place[seat as usize] as usize;
+        let start = self.positions[index as usize] as usize;
         (1..count).map(move |steps| {
             let steps = if forward { steps } else { count - steps };
             self.order[(start + steps) % count]
@@ -130,24 +130,28 @@ impl Ring {
 mod tests {
     use super::*;
 
-    fn roster(count: u128) -> MemberRings {
+    fn member_rings(count: u128) -> MemberRings {
         MemberRings::new((0..count).map(|id| NodeId(id * 7 + 1)))
     }
 
-    fn ids_around(roster: &MemberRings, seat: MemberIndex) -> BTreeSet<NodeId> {
-        let around = roster.neighbours(seat, |_| true);
-        around.iter().map(|it| roster.id(it.seat)).collect()
+    fn ids_around(member_rings: &MemberRings, index: MemberIndex) -> BTreeSet<NodeId> {
+        let around = member_rings.neighbours(index, |_| true);
+        around.iter().map(|it| member_rings.id(it.index)).collect()
     }
 
     #[test]
     fn neighbours_are_mutual_and_eight() {
-        let roster = roster(1_000);
-        for seat in 0..1_000 {
-            let around = roster.neighbours(seat, |_| true);
-            assert!((6..=8).contains(&around.len()), "{seat} has {around:?}");
+        let member_rings = member_rings(1_000);
+        for index in 0..1_000 {
+            let around = member_rings.neighbours(index, |_| true);
+            assert!((6..=8).contains(&around.len()), "{index} has {around:?}");
             for other in around {
-                let back = Neighbour { seat, ..other };
-                assert!(roster.neighbours(other.seat, |_| true).contains(&back));
+                let back = Neighbour { index, ..other };
+                assert!(
+                    member_rings
+                        .neighbours(other.index, |_| true)
+                        .contains(&back)
+                );
             }
         }
     }
@@ -155,47 +159,47 @@ mod tests {
     #[test]
     fn small_cluster_is_fully_connected() {
         for count in 1..=5 {
-            let roster = roster(count);
-            let others = roster.neighbours(0, |_| true).len();
+            let member_rings = member_rings(count);
+            let others = member_rings.neighbours(0, |_| true).len();
             assert_eq!(others as u128, count - 1);
         }
     }
 
     #[test]
-    fn one_node_more_moves_few_neighbourhoods() {
-        let before = roster(500);
-        let after = roster(501);
-        let same = |seat: &MemberIndex| {
-            let id = before.id(*seat);
-            let then = after.seat(id).expect("it is still there");
-            ids_around(&before, *seat) == ids_around(&after, then)
+    fn adding_a_node_changes_few_neighbour_sets() {
+        let before = member_rings(500);
+        let after = member_rings(501);
+        let same = |index: &MemberIndex| {
+            let id = before.id(*index);
+            let then = after.index(id).expect("it is still there");
+            ids_around(&before, *index) == ids_around(&after, then)
         };
-        let moved = (0..500).filter(|seat| !same(seat)).count();
+        let moved = (0..500).filter(|index| !same(index)).count();
         assert!((1..=8).contains(&moved), "{moved} nodes got new neighbours");
     }
 
     #[test]
-    fn the_dead_are_stepped_over() {
-        let roster = roster(300);
-        let up = |seat: MemberIndex| !seat.is_multiple_of(3);
-        for seat in (0..300).filter(|seat| up(*seat)) {
-            let around = roster.neighbours(seat, up);
-            assert!(around.len() >= 6, "{seat} has only {around:?}");
-            assert!(around.iter().all(|it| up(it.seat) && it.seat != seat));
+    fn dead_members_are_skipped() {
+        let member_rings = member_rings(300);
+        let up = |index: MemberIndex| !index.is_multiple_of(3);
+        for index in (0..300).filter(|index| up(*index)) {
+            let around = member_rings.neighbours(index, up);
+            assert!(around.len() >= 6, "{index} has only {around:?}");
+            assert!(around.iter().all(|it| up(it.index) && it.index != index));
         }
     }
 
     #[test]
     fn each_neighbour_shares_another_one() {
-        let roster = roster(1_000);
-        for seat in 0..1_000 {
-            let around = roster.neighbours(seat, |_| true);
+        let member_rings = member_rings(1_000);
+        for index in 0..1_000 {
+            let around = member_rings.neighbours(index, |_| true);
             for watcher in &around {
-                let theirs = roster.neighbours(watcher.seat, |_| true);
+                let theirs = member_rings.neighbours(watcher.index, |_| true);
                 let shared = theirs
                     .iter()
-                    .any(|it| around.iter().any(|mine| mine.seat == it.seat));
-                assert!(shared, "{} shares no neighbour with {seat}", watcher.seat);
+                    .any(|it| around.iter().any(|mine| mine.index == it.index));
+                assert!(shared, "{} shares no neighbour with {index}", watcher.index);
             }
         }
     }

@@ -29,7 +29,7 @@ pub struct Gossip {
     pub(super) id: NodeId,
     /// The start time of this process on two clocks: as the incarnation's `Life::start` in
     /// milliseconds, and as the state machine's `Time`.
-    born: (u64, Time),
+    started_at: (u64, Time),
     /// The local node's index in the member list, or `None` if it is not a member.
     pub(super) me: Option<MemberIndex>,
     pub(super) table: Table,
@@ -37,15 +37,15 @@ pub struct Gossip {
     pub(super) suspicions: Suspicions,
     pub(super) asked: Vec<IndirectProbe>,
     pub(super) health: Health,
-    pub(super) healed: Time,
+    pub(super) health_recovered_at: Time,
     pub(super) budget: Budget,
-    pub(super) compared: Time,
+    pub(super) compared_at: Time,
     pub(super) knock: Time,
     /// When the local node last notified each member that the member is suspected or considered
     /// dead.
-    pub(super) told: BTreeMap<MemberIndex, Time>,
+    pub(super) notified: BTreeMap<MemberIndex, Time>,
     /// A node died or came back, so the neighbours must be recomputed.
-    pub(super) neighbours_moved: bool,
+    pub(super) neighbours_changed: bool,
     /// The load value that has not been announced yet, if any, and the earliest time to announce
     /// it.
     load: (Option<u8>, Time),
@@ -64,7 +64,7 @@ pub enum MemberState {
 
 /// Minimum difference from the last announced load value for a new value to be announced.
 const LOAD_STEP: u8 = 16;
-const LOAD_PAUSE_LEAST: std::time::Duration = std::time::Duration::from_secs(5);
+const MIN_LOAD_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 
 impl Gossip {
     /// Creates the state machine. `start` is in milliseconds and must increase with every start of
@@ -72,25 +72,25 @@ impl Gossip {
     pub fn new(id: NodeId, start: u64, seed: u64, timing: Timing, now: Time) -> Self {
         let alone = Arc::new(MemberRings::new([id]));
         let mut table = Table::new(alone);
-        table.change(0, |own| own.begin(Life::of_start(start)));
+        table.change(0, |own| own.advance_incarnation(Life::of_start(start)));
         Self {
             timing,
             clock: AwakeClock::new(now),
             rng: SeededRng::new(seed),
             id,
-            born: (start, now),
+            started_at: (start, now),
             me: Some(0),
             table,
             links: Vec::new(),
             suspicions: Suspicions::default(),
             asked: Vec::new(),
             health: Health::default(),
-            healed: now,
+            health_recovered_at: now,
             budget: Budget::new(timing.bytes_per_second, timing.burst_bytes, now),
-            compared: Time::ZERO,
+            compared_at: Time::ZERO,
             knock: now + timing.knock,
-            told: BTreeMap::new(),
-            neighbours_moved: false,
+            notified: BTreeMap::new(),
+            neighbours_changed: false,
             load: (None, now),
             packets: Vec::new(),
             outputs: VecDeque::new(),
@@ -99,14 +99,14 @@ impl Gossip {
     }
 
     /// Replaces the list of members.
-    pub fn set_members(&mut self, now: Time, roster: Arc<MemberRings>) {
-        self.turn(now, |gossip| gossip.move_to(roster));
+    pub fn set_members(&mut self, now: Time, member_rings: Arc<MemberRings>) {
+        self.turn(now, |gossip| gossip.remap_indexes(member_rings));
     }
 
     /// Handles a datagram. The caller must have authenticated `from` as its sender.
     pub fn receive(&mut self, now: Time, from: NodeId, datagram: &[u8]) {
         self.turn(now, |gossip| {
-            let Some(from) = gossip.seat(from).filter(|it| Some(*it) != gossip.me) else {
+            let Some(from) = gossip.index(from).filter(|it| Some(*it) != gossip.me) else {
                 return;
             };
             gossip.heard(from);
@@ -119,8 +119,8 @@ impl Gossip {
     /// Reports that the node's kernel answered the probe requested by [`Output::AskKernel`].
     pub fn kernel_answered(&mut self, now: Time, node: NodeId) {
         self.turn(now, |gossip| {
-            if let Some(seat) = gossip.seat(node) {
-                gossip.record_kernel_reply(seat);
+            if let Some(index) = gossip.index(node) {
+                gossip.record_kernel_reply(index);
             }
         });
     }
@@ -129,8 +129,8 @@ impl Gossip {
     /// immediately, without waiting for the silence timeout.
     pub fn doubt(&mut self, now: Time, node: NodeId) {
         self.turn(now, |gossip| {
-            if let Some(seat) = gossip.seat(node).filter(|it| Some(*it) != gossip.me) {
-                gossip.doubted(seat);
+            if let Some(index) = gossip.index(node).filter(|it| Some(*it) != gossip.me) {
+                gossip.verify_liveness(index);
             }
         });
     }
@@ -176,15 +176,15 @@ impl Gossip {
     pub fn neighbours(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.links
             .iter()
-            .map(|link| self.table.roster.id(link.seat))
+            .map(|link| self.table.member_rings.id(link.index))
     }
 
     /// Returns the state of a member.
     pub fn standing(&self, node: NodeId) -> Option<MemberState> {
-        let seat = self.seat(node)?;
-        Some(if !self.table.is_up(seat) {
+        let index = self.index(node)?;
+        Some(if !self.table.is_up(index) {
             MemberState::Dead
-        } else if self.suspicions.get(seat).is_some() {
+        } else if self.suspicions.get(index).is_some() {
             MemberState::Suspect
         } else {
             MemberState::Alive
@@ -193,9 +193,10 @@ impl Gossip {
 
     /// Returns the facts that a member has announced.
     pub fn facts(&self, node: NodeId) -> impl Iterator<Item = &Fact> {
-        let seat = self.seat(node);
-        seat.into_iter()
-            .flat_map(|seat| self.table.get(seat).facts())
+        let index = self.index(node);
+        index
+            .into_iter()
+            .flat_map(|index| self.table.get(index).facts())
     }
 
     /// Returns a hash that is equal on all nodes with the same view.
@@ -205,38 +206,38 @@ impl Gossip {
 
     fn turn<T>(&mut self, now: Time, input: impl FnOnce(&mut Self) -> T) -> T {
         if self.clock.advance(now).is_some() {
-            self.was_stopped();
+            self.on_process_pause();
         }
         let result = input(self);
         if self.me.is_some() {
             self.tick();
             self.publish_load();
-            if std::mem::take(&mut self.neighbours_moved) {
-                self.relink();
+            if std::mem::take(&mut self.neighbours_changed) {
+                self.recompute_neighbours();
             }
         }
         self.flush();
-        self.promise();
+        self.schedule_wakeup();
         result
     }
 
-    fn move_to(&mut self, roster: Arc<MemberRings>) {
+    fn remap_indexes(&mut self, member_rings: Arc<MemberRings>) {
         self.flush();
-        let old = Arc::clone(&self.table.roster);
-        let moved = |seat: MemberIndex| roster.seat(old.id(seat));
-        self.table.move_to(Arc::clone(&roster));
-        self.links.retain_mut(|link| link.move_to(moved));
-        self.suspicions.move_to(moved);
+        let old = Arc::clone(&self.table.member_rings);
+        let moved = |index: MemberIndex| member_rings.index(old.id(index));
+        self.table.remap_indexes(Arc::clone(&member_rings));
+        self.links.retain_mut(|link| link.remap_indexes(moved));
+        self.suspicions.remap_indexes(moved);
         self.asked.clear();
-        self.told.clear();
-        self.me = roster.seat(self.id);
-        self.relink();
+        self.notified.clear();
+        self.me = member_rings.index(self.id);
+        self.recompute_neighbours();
         // A node that has just joined is unknown to the others, so it announces itself.
         if let Some(me) = self.me
             && old.len() <= 1
         {
             for link in &mut self.links {
-                link.queue.add_news(me, 0, true);
+                link.queue.add_delta(me, 0, true);
             }
         }
     }
@@ -256,7 +257,7 @@ impl Gossip {
         if !kept {
             return Err(TooManyFacts);
         }
-        self.spread_delta(me, since, None, urgent);
+        self.disseminate_delta(me, since, None, urgent);
         Ok(())
     }
 
@@ -275,9 +276,9 @@ impl Gossip {
             _ => None,
         };
         if announced.is_none_or(|announced| announced.abs_diff(load) >= LOAD_STEP) {
-            let size = u32::try_from(self.table.roster.len()).unwrap_or(u32::MAX);
+            let size = u32::try_from(self.table.member_rings.len()).unwrap_or(u32::MAX);
             let pause = self.timing.load.saturating_mul(size);
-            self.load.1 = now + pause.max(LOAD_PAUSE_LEAST);
+            self.load.1 = now + pause.max(MIN_LOAD_INTERVAL);
             // If the limit on facts is reached, the load is not announced.
             let _ = self.publish_own(Change::Set(Fact::Load(load)), false);
         }
@@ -287,9 +288,9 @@ impl Gossip {
     fn flush(&mut self) {
         let now = self.clock.now();
         for at in 0..self.links.len() {
-            let to = self.links[at].seat;
+            let to = self.links[at].index;
             // Non-urgent updates piggyback on other messages to the same neighbour.
-            let sending = self.packets.iter().any(|(seat, _)| *seat == to);
+            let sending = self.packets.iter().any(|(index, _)| *index == to);
             while (sending || self.links[at].queue.urgent) && self.budget.allows(now) {
                 let Some((about, update)) = self.links[at].queue.pop() else {
                     break;
@@ -298,13 +299,13 @@ impl Gossip {
             }
         }
         for (to, packet) in std::mem::take(&mut self.packets) {
-            let to = self.table.roster.id(to);
+            let to = self.table.member_rings.id(to);
             let datagram = packet.into_bytes();
             self.outputs.push_back(Output::Send { to, datagram });
         }
     }
 
-    fn promise(&mut self) {
+    fn schedule_wakeup(&mut self) {
         let mut wake = self.next_tick();
         if self.links.iter().any(|link| link.queue.urgent) {
             wake = wake.min(self.clock.now() + budget::REFILL);
@@ -315,38 +316,38 @@ impl Gossip {
         self.wake_at = if self.links.is_empty() {
             Time::NEVER
         } else {
-            self.clock.promise(wake)
+            self.clock.schedule_wakeup(wake)
         };
     }
 
     /// Returns the current time in milliseconds, on the clock that `Life::start` uses.
-    pub(super) fn date(&self) -> u64 {
-        let (start, at) = self.born;
+    pub(super) fn now_ms(&self) -> u64 {
+        let (start, at) = self.started_at;
         let since = self.clock.now().since(at).as_millis();
         start.saturating_add(u64::try_from(since).unwrap_or(u64::MAX))
     }
 
-    pub(super) fn seat(&self, node: NodeId) -> Option<MemberIndex> {
-        self.table.roster.seat(node)
+    pub(super) fn index(&self, node: NodeId) -> Option<MemberIndex> {
+        self.table.member_rings.index(node)
     }
 
-    pub(super) fn link(&mut self, seat: MemberIndex) -> Option<&mut Link> {
-        self.links.iter_mut().find(|link| link.seat == seat)
+    pub(super) fn link(&mut self, index: MemberIndex) -> Option<&mut Link> {
+        self.links.iter_mut().find(|link| link.index == index)
     }
 
     pub(super) fn event(&mut self, event: Event) {
         self.outputs.push_back(Output::Event(event));
     }
 
-    pub(super) fn probe_kernel(&mut self, seat: MemberIndex) {
-        let node = self.table.roster.id(seat);
+    pub(super) fn probe_kernel(&mut self, index: MemberIndex) {
+        let node = self.table.member_rings.id(index);
         self.outputs.push_back(Output::AskKernel { node });
     }
 
     /// Adds a message to the datagram for the member `to`. The datagram is sent when it is full, or
     /// once the current input has been processed.
     pub(super) fn enqueue(&mut self, to: MemberIndex, message: &Message) {
-        let at = match self.packets.iter().position(|(seat, _)| *seat == to) {
+        let at = match self.packets.iter().position(|(index, _)| *index == to) {
             Some(at) => at,
             None => {
                 self.packets.push((to, Packet::new()));
@@ -362,7 +363,7 @@ impl Gossip {
         };
         self.budget.spend(written);
         if let Some(datagram) = full {
-            let to = self.table.roster.id(to);
+            let to = self.table.member_rings.id(to);
             self.outputs.push_back(Output::Send { to, datagram });
         }
     }

@@ -17,7 +17,7 @@ pub(super) struct Suspicion {
     accusers: Vec<(MemberIndex, Kernel)>,
     /// Deadline of the final check, in which the local node queries its neighbours for a refutation
     /// before it declares the suspect dead. `None` until that check starts.
-    pub(super) asked_until: Option<Time>,
+    pub(super) final_probe_deadline: Option<Time>,
     /// When the local node learned that a peer has declared the suspect dead.
     pub(super) declared_dead_since: Option<Time>,
 }
@@ -36,7 +36,7 @@ impl Suspicion {
             life,
             since,
             accusers: Vec::new(),
-            asked_until: None,
+            final_probe_deadline: None,
             declared_dead_since: None,
         }
     }
@@ -48,24 +48,24 @@ impl Suspicion {
     /// Records an accusation and returns whether it is new. A report that the kernel answered
     /// overrides an earlier one that it did not.
     pub(super) fn accuse(&mut self, by: MemberIndex, kernel: Kernel) -> bool {
-        if let Some((_, before)) = self.accusers.iter_mut().find(|(seat, _)| *seat == by) {
+        if let Some((_, before)) = self.accusers.iter_mut().find(|(index, _)| *index == by) {
             let better = kernel == Kernel::Answers && *before != Kernel::Answers;
             if better {
                 *before = kernel;
             }
             return better;
         }
-        let room = self.accusers.len() < MAX_ACCUSERS;
-        if room {
+        let has_capacity = self.accusers.len() < MAX_ACCUSERS;
+        if has_capacity {
             self.accusers.push((by, kernel));
         }
-        room
+        has_capacity
     }
 
     /// Translates the accusers' member indexes with `moved` after a membership change.
-    pub(super) fn move_to(&mut self, moved: impl Fn(MemberIndex) -> Option<MemberIndex>) {
+    pub(super) fn remap_indexes(&mut self, moved: impl Fn(MemberIndex) -> Option<MemberIndex>) {
         let known = self.accusers.iter();
-        let still = known.filter_map(|(seat, kernel)| Some((moved(*seat)?, *kernel)));
+        let still = known.filter_map(|(index, kernel)| Some((moved(*index)?, *kernel)));
         self.accusers = still.collect();
     }
 
@@ -103,39 +103,41 @@ impl Suspicion {
 #[derive(Debug, Default)]
 pub(super) struct Suspicions {
     about: BTreeMap<MemberIndex, (Suspicion, Time)>,
-    pub(super) ends: BTreeSet<(Time, MemberIndex)>,
+    pub(super) deadlines: BTreeSet<(Time, MemberIndex)>,
 }
 
 impl Suspicions {
-    pub(super) fn get(&self, seat: MemberIndex) -> Option<&Suspicion> {
-        self.about.get(&seat).map(|(suspicion, _)| suspicion)
+    pub(super) fn get(&self, index: MemberIndex) -> Option<&Suspicion> {
+        self.about.get(&index).map(|(suspicion, _)| suspicion)
     }
 
     pub(super) fn next(&self) -> Option<Time> {
-        self.ends.first().map(|(end, _)| *end)
+        self.deadlines.first().map(|(end, _)| *end)
     }
 
     /// Translates the member indexes with `moved` after a membership change, and drops suspicions
     /// of removed members.
-    pub(super) fn move_to(&mut self, moved: impl Fn(MemberIndex) -> Option<MemberIndex>) {
-        for (seat, (mut suspicion, end)) in std::mem::take(self).about {
-            suspicion.move_to(&moved);
-            if let Some(seat) = moved(seat) {
-                self.keep(seat, suspicion, end);
+    pub(super) fn remap_indexes(&mut self, moved: impl Fn(MemberIndex) -> Option<MemberIndex>) {
+        for (index, (mut suspicion, end)) in std::mem::take(self).about {
+            suspicion.remap_indexes(&moved);
+            if let Some(index) = moved(index) {
+                self.keep(index, suspicion, end);
             }
         }
     }
 
-    pub(super) fn end(&mut self, seat: MemberIndex) -> Option<Suspicion> {
-        let (suspicion, end) = self.about.remove(&seat)?;
-        self.ends.remove(&(end, seat));
+    pub(super) fn end(&mut self, index: MemberIndex) -> Option<Suspicion> {
+        let (suspicion, end) = self.about.remove(&index)?;
+        self.deadlines.remove(&(end, index));
         Some(suspicion)
     }
 
-    pub(super) fn keep(&mut self, seat: MemberIndex, suspicion: Suspicion, end: Time) {
-        let end = suspicion.asked_until.map_or(end, |until| until.max(end));
-        self.ends.insert((end, seat));
-        self.about.insert(seat, (suspicion, end));
+    pub(super) fn keep(&mut self, index: MemberIndex, suspicion: Suspicion, end: Time) {
+        let end = suspicion
+            .final_probe_deadline
+            .map_or(end, |until| until.max(end));
+        self.deadlines.insert((end, index));
+        self.about.insert(index, (suspicion, end));
     }
 }
 
@@ -145,8 +147,8 @@ mod tests {
 
     fn patience(accusers: &[Kernel]) -> (Duration, Reason) {
         let mut suspicion = Suspicion::new(Life::default(), Time::ZERO);
-        for (seat, kernel) in accusers.iter().enumerate() {
-            assert!(suspicion.accuse(seat as MemberIndex, *kernel));
+        for (index, kernel) in accusers.iter().enumerate() {
+            assert!(suspicion.accuse(index as MemberIndex, *kernel));
         }
         let (at, reason) = suspicion.verdict(3, &Timing::default());
         (at.since(Time::ZERO), reason)
@@ -163,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn patience_shrinks_as_others_agree() {
+    fn suspicion_timeout_shrinks_with_confirmations() {
         let times = [1, 2, 3].map(|count| patience(&vec![Kernel::Answers; count]).0);
         assert_eq!(times[0], Timing::default().lone_timeout);
         assert!(times[0] > times[1] && times[1] > times[2], "{times:?}");

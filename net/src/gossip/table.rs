@@ -10,7 +10,7 @@ use super::rng;
 
 #[derive(Debug)]
 pub(super) struct Table {
-    pub(super) roster: Arc<MemberRings>,
+    pub(super) member_rings: Arc<MemberRings>,
     records: Vec<Record>,
     /// The XOR of the record hashes in each bucket.
     buckets: Vec<u64>,
@@ -21,41 +21,41 @@ pub(super) struct Table {
 const MAX_BUCKETS: usize = 256;
 
 impl Table {
-    pub(super) fn new(roster: Arc<MemberRings>) -> Self {
-        Self::holding(roster, BTreeMap::new())
+    pub(super) fn new(member_rings: Arc<MemberRings>) -> Self {
+        Self::with_records(member_rings, BTreeMap::new())
     }
 
     /// Switches to a new member list, keeping the records of the remaining members.
-    pub(super) fn move_to(&mut self, roster: Arc<MemberRings>) {
-        let ids = self.roster.members().iter().copied();
+    pub(super) fn remap_indexes(&mut self, member_rings: Arc<MemberRings>) {
+        let ids = self.member_rings.members().iter().copied();
         let known = ids.zip(self.records.drain(..)).collect();
-        *self = Self::holding(roster, known);
+        *self = Self::with_records(member_rings, known);
     }
 
-    fn holding(roster: Arc<MemberRings>, mut known: BTreeMap<NodeId, Record>) -> Self {
-        let members = roster.members().iter();
+    fn with_records(member_rings: Arc<MemberRings>, mut known: BTreeMap<NodeId, Record>) -> Self {
+        let members = member_rings.members().iter();
         let records: Vec<Record> = members
             .map(|id| known.remove(id).unwrap_or_default())
             .collect();
-        let count = (roster.len().next_power_of_two() / 16).clamp(1, MAX_BUCKETS);
+        let count = (member_rings.len().next_power_of_two() / 16).clamp(1, MAX_BUCKETS);
         let mut table = Self {
             buckets: vec![0; count],
             dead: records.iter().filter(|it| it.dead.is_some()).count(),
-            roster,
+            member_rings,
             records,
         };
-        for seat in 0..table.records.len() as MemberIndex {
-            table.flip(seat);
+        for index in 0..table.records.len() as MemberIndex {
+            table.flip(index);
         }
         table
     }
 
-    pub(super) fn get(&self, seat: MemberIndex) -> &Record {
-        &self.records[seat as usize]
+    pub(super) fn get(&self, index: MemberIndex) -> &Record {
+        &self.records[index as usize]
     }
 
-    pub(super) fn is_up(&self, seat: MemberIndex) -> bool {
-        self.get(seat).dead.is_none()
+    pub(super) fn is_up(&self, index: MemberIndex) -> bool {
+        self.get(index).dead.is_none()
     }
 
     pub(super) const fn dead(&self) -> usize {
@@ -67,13 +67,17 @@ impl Table {
     }
 
     /// Modifies a record and updates the hashes. All changes must go through this method.
-    pub(super) fn change<T>(&mut self, seat: MemberIndex, how: impl FnOnce(&mut Record) -> T) -> T {
-        self.flip(seat);
-        let record = &mut self.records[seat as usize];
+    pub(super) fn change<T>(
+        &mut self,
+        index: MemberIndex,
+        how: impl FnOnce(&mut Record) -> T,
+    ) -> T {
+        self.flip(index);
+        let record = &mut self.records[index as usize];
         self.dead -= usize::from(record.dead.is_some());
         let result = how(record);
         self.dead += usize::from(record.dead.is_some());
-        self.flip(seat);
+        self.flip(index);
         result
     }
 
@@ -107,9 +111,9 @@ impl Table {
 
     /// XORs a record's hash into its bucket. This adds the hash if it was absent, and removes it if
     /// it was present.
-    fn flip(&mut self, seat: MemberIndex) {
-        let record = &self.records[seat as usize];
-        let id = self.roster.id(seat);
+    fn flip(&mut self, index: MemberIndex) {
+        let record = &self.records[index as usize];
+        let id = self.member_rings.id(index);
         let standing = u64::from(record.life.refutations) << 1 | u64::from(record.dead.is_some());
         let hash = rng::hash(&[
             (id.0 >> 64) as u64,
@@ -155,22 +159,22 @@ mod tests {
     }
 
     #[test]
-    fn differences_are_found_where_they_are() {
+    fn differing_buckets_locate_changed_records() {
         let mut one = table(1_000);
         let other = table(1_000);
         assert_eq!(one.view(), other.view());
-        one.change(17, |record| record.begin(Life::of_start(3)));
+        one.change(17, |record| record.advance_incarnation(Life::of_start(3)));
         assert_ne!(one.view(), other.view());
         let hashes: Vec<_> = other.buckets().collect();
         let differing = one.differing(&hashes);
-        assert!(differing.contain(one.roster.id(17)));
-        let members = one.roster.members().iter();
+        assert!(differing.contain(one.member_rings.id(17)));
+        let members = one.member_rings.members().iter();
         let suspects = members.filter(|id| differing.contain(**id)).count();
         assert!((1..50).contains(&suspects), "{suspects}");
     }
 
     #[test]
-    fn the_same_members_compare_over_other_numbers_of_buckets() {
+    fn tables_compare_across_bucket_counts() {
         let mut small = table(1_000);
         let mut large = table(1_000);
         small.buckets = vec![small.view()];
@@ -178,12 +182,12 @@ mod tests {
         let many: Vec<_> = large.buckets().collect();
         assert!(large.differing(&few).is_empty());
         assert!(small.differing(&many).is_empty());
-        large.change(1, |record| record.begin(Life::of_start(1)));
+        large.change(1, |record| record.advance_incarnation(Life::of_start(1)));
         assert!(!large.differing(&few).is_empty());
     }
 
     #[test]
-    fn nonsense_differs_in_nothing() {
+    fn invalid_bucket_hashes_yield_no_differences() {
         let table = table(1_000);
         for count in [0, 3, 512] {
             assert!(table.differing(&vec![[1; 4]; count]).is_empty(), "{count}");
@@ -191,10 +195,10 @@ mod tests {
     }
 
     #[test]
-    fn beliefs_move_with_their_nodes() {
+    fn records_survive_membership_changes() {
         let mut table = table(10);
-        table.change(4, |record| record.begin(Life::of_start(9)));
-        table.move_to(Arc::new(MemberRings::new((3..8).map(NodeId))));
+        table.change(4, |record| record.advance_incarnation(Life::of_start(9)));
+        table.remap_indexes(Arc::new(MemberRings::new((3..8).map(NodeId))));
         assert_eq!(table.get(1).life, Life::of_start(9));
         assert_eq!(table.up(), 5);
     }

@@ -61,7 +61,7 @@ pub(super) struct AwakeClock {
     now: Time,
     asleep: Duration,
     /// The requested wake-up time, on the caller's clock.
-    promised: Time,
+    requested_wakeup: Time,
 }
 
 /// Maximum delay of a wake-up that is attributed to CPU load. A longer delay means that the process
@@ -73,7 +73,7 @@ impl AwakeClock {
         Self {
             now,
             asleep: Duration::ZERO,
-            promised: Time::NEVER,
+            requested_wakeup: Time::NEVER,
         }
     }
 
@@ -83,19 +83,19 @@ impl AwakeClock {
 
     /// Advances to the caller's time, and returns the length of the pause if there was one.
     pub(super) fn advance(&mut self, real: Time) -> Option<Duration> {
-        let late = real.since(self.promised);
+        let late = real.since(self.requested_wakeup);
         let stopped = (late > TOLERANCE).then_some(late);
         self.asleep += stopped.unwrap_or_default();
         self.now = self.now.max(real - self.asleep);
         // Nothing can be late until the next wake-up is requested.
-        self.promised = Time::NEVER;
+        self.requested_wakeup = Time::NEVER;
         stopped
     }
 
     /// Records a wake-up at `wake` on this clock, and returns that time on the caller's clock.
-    pub(super) fn promise(&mut self, wake: Time) -> Time {
-        self.promised = wake.max(self.now) + self.asleep;
-        self.promised
+    pub(super) fn schedule_wakeup(&mut self, wake: Time) -> Time {
+        self.requested_wakeup = wake.max(self.now) + self.asleep;
+        self.requested_wakeup
     }
 }
 
@@ -106,17 +106,17 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_stop_does_not_count_and_lateness_does() {
+    fn clock_excludes_pauses_but_counts_late_wakeups() {
         let mut clock = AwakeClock::new(Time::ZERO);
-        let wake = clock.promise(Time::ZERO + SECOND);
+        let wake = clock.schedule_wakeup(Time::ZERO + SECOND);
         assert_eq!(wake, Time::ZERO + SECOND);
         let late = wake + Duration::from_millis(50);
         assert_eq!(clock.advance(late), None);
         assert_eq!(clock.now(), late);
-        let wake = clock.promise(clock.now() + SECOND);
+        let wake = clock.schedule_wakeup(clock.now() + SECOND);
         assert_eq!(clock.advance(wake + 5 * SECOND), Some(5 * SECOND));
         assert_eq!(clock.now(), wake);
-        assert_eq!(clock.promise(wake + SECOND), wake + 6 * SECOND);
+        assert_eq!(clock.schedule_wakeup(wake + SECOND), wake + 6 * SECOND);
     }
 
     #[test]

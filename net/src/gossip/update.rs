@@ -23,13 +23,16 @@ const FINAL_PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 impl Gossip {
     pub(super) fn receive_from(&mut self, from: MemberIndex, message: Message) {
         let now = self.clock.now();
-        let date = self.date();
-        if message.life().is_some_and(|it| !it.can_have_begun(date)) {
+        let now_ms = self.now_ms();
+        if message
+            .life()
+            .is_some_and(|it| !it.has_plausible_start(now_ms))
+        {
             return;
         }
         match message {
             Message::Heartbeat { view } => {
-                self.compare_later(from, u64::from_le_bytes(view));
+                self.schedule_comparison(from, u64::from_le_bytes(view));
                 self.answer_heartbeat(from);
             }
             Message::Ping { number } => self.enqueue(from, &Message::Ack { number }),
@@ -43,10 +46,14 @@ impl Gossip {
             }
             Message::Ask { about } => self.about(about, |it, about| it.asked(from, about)),
             Message::Heard { about } => {
-                self.about(about, |it, about| it.relayed(from, about, true));
+                self.about(about, |it, about| {
+                    it.on_indirect_probe_response(from, about, true)
+                });
             }
             Message::Trying { about } => {
-                self.about(about, |it, about| it.relayed(from, about, false));
+                self.about(about, |it, about| {
+                    it.on_indirect_probe_response(from, about, false)
+                });
             }
             Message::Suspect {
                 node,
@@ -54,7 +61,7 @@ impl Gossip {
                 by,
                 kernel,
             } => self.about(node, |it, node| {
-                if let Some(by) = it.seat(by) {
+                if let Some(by) = it.index(by) {
                     it.suspect(node, life, by, kernel, Some(from));
                 }
             }),
@@ -62,166 +69,176 @@ impl Gossip {
                 self.about(node, |it, node| it.give_up(node, life, reason, Some(from)));
             }
             Message::News(news) => {
-                self.about(news.node, |it, node| it.learn(node, &news, from));
+                self.about(news.node, |it, node| it.apply_delta(node, &news, from));
             }
             Message::Buckets { hashes } => self.compare_buckets(from, &hashes),
             Message::Summary { briefs } => {
-                let possible = briefs.iter().filter(|it| it.life.can_have_begun(date));
+                let possible = briefs
+                    .iter()
+                    .filter(|it| it.life.has_plausible_start(now_ms));
                 for brief in possible {
-                    self.about(brief.node, |it, node| it.compare_brief(from, node, brief));
+                    self.about(brief.node, |it, node| it.on_summary(from, node, brief));
                 }
             }
             Message::Want { node, start, since } => {
-                self.about(node, |it, node| it.wanted(from, node, start, since));
+                self.about(node, |it, node| {
+                    it.on_facts_request(from, node, start, since)
+                });
             }
         }
     }
 
     /// Runs `what` if `node` is a member. Claims about non-members are ignored.
     fn about(&mut self, node: super::NodeId, what: impl FnOnce(&mut Self, MemberIndex)) {
-        if let Some(seat) = self.seat(node) {
-            what(self, seat);
+        if let Some(index) = self.index(node) {
+            what(self, index);
         }
     }
 
     /// Raises a suspicion based on this node's own probe.
-    pub(super) fn suspect_myself(&mut self, seat: MemberIndex, life: Life, kernel: Kernel) {
+    pub(super) fn raise_suspicion(&mut self, index: MemberIndex, life: Life, kernel: Kernel) {
         if let Some(me) = self.me {
-            self.suspect(seat, life, me, kernel, None);
+            self.suspect(index, life, me, kernel, None);
         }
     }
 
     pub(super) fn suspect(
         &mut self,
-        seat: MemberIndex,
+        index: MemberIndex,
         life: Life,
         by: MemberIndex,
         kernel: Kernel,
         from: Option<MemberIndex>,
     ) {
-        if Some(seat) == self.me {
+        if Some(index) == self.me {
             return self.refute(life, from);
         }
-        if life < self.table.get(seat).life || !self.table.is_up(seat) {
+        if life < self.table.get(index).life || !self.table.is_up(index) {
             return;
         }
-        self.meet(seat, life, from);
+        self.observe_incarnation(index, life, from);
         let now = self.clock.now();
-        let known = self.suspicions.end(seat);
+        let known = self.suspicions.end(index);
         let new = known.is_none();
         let mut suspicion = known.unwrap_or_else(|| Suspicion::new(life, now));
         let counts = suspicion.accuse(by, kernel);
-        let place = suspicion.accusers().iter().position(|it| it.0 == by);
-        let told = place.is_some_and(|place| place < ACCUSERS_DISSEMINATED);
-        let confirmers = self.confirmers(seat);
+        let position = suspicion.accusers().iter().position(|it| it.0 == by);
+        let notified = position.is_some_and(|position| position < ACCUSERS_DISSEMINATED);
+        let confirmers = self.confirmers(index);
         let (end, _) = suspicion.verdict(confirmers, &self.timing);
-        self.suspicions.keep(seat, suspicion, end);
+        self.suspicions.keep(index, suspicion, end);
         if new {
-            self.event(Event::Suspect(self.table.roster.id(seat)));
+            self.event(Event::Suspect(self.table.member_rings.id(index)));
             // The suspect's other neighbours probe it now, without waiting for their own silence
             // timeout.
-            self.start_probe(seat);
+            self.start_probe(index);
         }
-        if counts && told {
+        if counts && notified {
             for link in self.links.iter_mut().filter(|it| it.adjacent) {
-                if Some(link.seat) != from {
-                    link.queue.add_suspicion(seat, by, kernel);
+                if Some(link.index) != from {
+                    link.queue.add_suspicion(index, by, kernel);
                 }
             }
         }
     }
 
-    /// Handles the claim that the peer `from` has declared the member `seat` dead. The local node
+    /// Handles the claim that the peer `from` has declared the member `index` dead. The local node
     /// records only a suspicion with a shorter timeout, which that member can still refute.
-    pub(super) fn declared_dead(&mut self, seat: MemberIndex, life: Life, from: MemberIndex) {
-        self.suspect(seat, life, from, Kernel::Unknown, Some(from));
-        let Some(mut suspicion) = self.suspicions.end(seat) else {
+    pub(super) fn declared_dead(&mut self, index: MemberIndex, life: Life, from: MemberIndex) {
+        self.suspect(index, life, from, Kernel::Unknown, Some(from));
+        let Some(mut suspicion) = self.suspicions.end(index) else {
             return;
         };
         suspicion
             .declared_dead_since
             .get_or_insert(self.clock.now());
-        let (end, _) = suspicion.verdict(self.confirmers(seat), &self.timing);
-        self.suspicions.keep(seat, suspicion, end);
+        let (end, _) = suspicion.verdict(self.confirmers(index), &self.timing);
+        self.suspicions.keep(index, suspicion, end);
     }
 
-    /// Returns how many neighbours of the member `seat` must confirm its death. The configured
+    /// Returns how many neighbours of the member `index` must confirm its death. The configured
     /// number is capped at the number of its neighbours that are neither dead nor suspected, and is
     /// at least one.
-    fn confirmers(&self, seat: MemberIndex) -> usize {
-        let up = |seat: MemberIndex| self.table.is_up(seat);
-        let around = self.table.roster.neighbours(seat, up);
+    fn confirmers(&self, index: MemberIndex) -> usize {
+        let up = |index: MemberIndex| self.table.is_up(index);
+        let around = self.table.member_rings.neighbours(index, up);
         let judges = around
             .iter()
-            .filter(|it| self.suspicions.get(it.seat).is_none())
+            .filter(|it| self.suspicions.get(it.index).is_none())
             .count();
         self.timing.confirmers.min(judges).max(1)
     }
 
     pub(super) fn expire_suspicions(&mut self, now: Time) {
-        while let Some((end, seat)) = self.suspicions.ends.first().copied()
+        while let Some((end, index)) = self.suspicions.deadlines.first().copied()
             && end <= now
         {
-            let confirmers = self.confirmers(seat);
-            let Some(mut suspicion) = self.suspicions.end(seat) else {
+            let confirmers = self.confirmers(index);
+            let Some(mut suspicion) = self.suspicions.end(index) else {
                 break;
             };
             let (_, reason) = suspicion.verdict(confirmers, &self.timing);
             let life = suspicion.life;
-            if reason == Reason::Unresponsive && suspicion.asked_until.is_none() {
+            if reason == Reason::Unresponsive && suspicion.final_probe_deadline.is_none() {
                 // Ask the neighbours once more before giving up: this node may have been paused or
                 // overloaded, and have missed the suspect's announcement that it is alive.
                 let until = now + FINAL_PROBE_TIMEOUT;
-                suspicion.asked_until = Some(until);
-                self.suspicions.keep(seat, suspicion, until);
-                self.request_all_about(seat);
+                suspicion.final_probe_deadline = Some(until);
+                self.suspicions.keep(index, suspicion, until);
+                self.query_neighbours_about(index);
             } else {
-                self.give_up(seat, life, reason, None);
+                self.give_up(index, life, reason, None);
             }
         }
     }
 
     fn give_up(
         &mut self,
-        seat: MemberIndex,
+        index: MemberIndex,
         life: Life,
         reason: Reason,
         from: Option<MemberIndex>,
     ) {
-        if Some(seat) == self.me {
+        if Some(index) == self.me {
             return self.refute(life, from);
         }
-        if life < self.table.get(seat).life || !self.table.is_up(seat) {
+        if life < self.table.get(index).life || !self.table.is_up(index) {
             return;
         }
-        self.meet(seat, life, from);
-        self.suspicions.end(seat);
-        self.table.change(seat, |record| record.dead = Some(reason));
-        self.neighbours_moved = true;
-        let node = self.table.roster.id(seat);
+        self.observe_incarnation(index, life, from);
+        self.suspicions.end(index);
+        self.table
+            .change(index, |record| record.dead = Some(reason));
+        self.neighbours_changed = true;
+        let node = self.table.member_rings.id(index);
         self.event(Event::Dead { node, reason });
-        let since = self.table.get(seat).version;
-        self.spread_delta(seat, since, from, true);
+        let since = self.table.get(index).version;
+        self.disseminate_delta(index, since, from, true);
     }
 
-    /// Records `life` as the incarnation of the member `seat` if it is later than the known one. A
+    /// Records `life` as the incarnation of the member `index` if it is later than the known one. A
     /// new incarnation proves that the member was alive, so this also clears any suspicion or
     /// death.
-    pub(super) fn meet(&mut self, seat: MemberIndex, life: Life, from: Option<MemberIndex>) {
-        let record = self.table.get(seat);
+    pub(super) fn observe_incarnation(
+        &mut self,
+        index: MemberIndex,
+        life: Life,
+        from: Option<MemberIndex>,
+    ) {
+        let record = self.table.get(index);
         if life <= record.life {
             return;
         }
         let was_dead = record.dead.is_some();
-        let gone = self.table.change(seat, |record| {
+        let gone = self.table.change(index, |record| {
             record.dead = None;
-            record.begin(life)
+            record.advance_incarnation(life)
         });
-        let node = self.table.roster.id(seat);
-        self.neighbours_moved |= was_dead;
-        let suspected = self.suspicions.end(seat).is_some();
+        let node = self.table.member_rings.id(index);
+        self.neighbours_changed |= was_dead;
+        let suspected = self.suspicions.end(index).is_some();
         let now = self.clock.now();
-        if let Some(link) = self.link(seat) {
+        if let Some(link) = self.link(index) {
             link.heard = now;
             link.active_probe = None;
         }
@@ -231,17 +248,17 @@ impl Gossip {
         for change in gone {
             self.event(Event::Changed { node, change });
         }
-        let since = self.table.get(seat).version;
-        self.spread_delta(seat, since, from, true);
+        let since = self.table.get(index).version;
+        self.disseminate_delta(index, since, from, true);
     }
 
     /// Applies an update about a node, received from `from`.
-    fn learn(&mut self, seat: MemberIndex, news: &NodeDelta, from: MemberIndex) {
-        if Some(seat) == self.me {
-            return self.compare_myself(news.life, news.to);
+    fn apply_delta(&mut self, index: MemberIndex, news: &NodeDelta, from: MemberIndex) {
+        if Some(index) == self.me {
+            return self.check_own_record(news.life, news.to);
         }
-        self.meet(seat, news.life, Some(from));
-        let record = self.table.get(seat);
+        self.observe_incarnation(index, news.life, Some(from));
+        let record = self.table.get(index);
         if news.life.start != record.life.start {
             return;
         }
@@ -258,15 +275,15 @@ impl Gossip {
         let remember = self.timing.remember;
         let taken = self
             .table
-            .change(seat, |record| record.take(news, now, remember));
+            .change(index, |record| record.take(news, now, remember));
         if let ApplyResult::New(changes) = taken {
             let node = news.node;
             let urgent = changes.iter().any(|it| it.key() != super::FactKey::Load);
             for change in changes {
                 self.event(Event::Changed { node, change });
             }
-            if self.table.get(seat).version > since {
-                self.spread_delta(seat, since, Some(from), urgent);
+            if self.table.get(index).version > since {
+                self.disseminate_delta(index, since, Some(from), urgent);
             }
         }
     }
@@ -274,7 +291,7 @@ impl Gossip {
     /// Checks the incarnation and fact version that a peer has recorded for the local node. If
     /// either is ahead of the local node's own, starts a later incarnation to override the peer's
     /// record.
-    pub(super) fn compare_myself(&mut self, life: Life, version: u64) {
+    pub(super) fn check_own_record(&mut self, life: Life, version: u64) {
         let Some(me) = self.me else { return };
         let own = self.table.get(me);
         let same_start = life.start == own.life.start;
@@ -288,7 +305,7 @@ impl Gossip {
     fn refute(&mut self, life: Life, from: Option<MemberIndex>) {
         let Some(me) = self.me else { return };
         if life >= self.table.get(me).life {
-            self.health.worse();
+            self.health.degrade();
             self.refute_beyond(life, false);
         }
         // Reply directly, because the sender may not be a neighbour, for example across a healed
@@ -313,9 +330,9 @@ impl Gossip {
         let now = self.clock.now();
         self.table.change(me, |own| {
             if new_start {
-                own.begin_again(next, now)
+                own.reannounce(next, now)
             } else {
-                drop(own.begin(next))
+                drop(own.advance_incarnation(next))
             }
         });
         let since = if new_start {
@@ -324,36 +341,36 @@ impl Gossip {
             self.table.get(me).version
         };
         for link in &mut self.links {
-            link.queue.add_news(me, since, true);
+            link.queue.add_delta(me, since, true);
         }
     }
 
-    /// Queues an update about `seat` for the adjacent neighbours, except the one that it came from.
-    pub(super) fn spread_delta(
+    /// Queues an update about `index` for the adjacent neighbours, except the one that it came from.
+    pub(super) fn disseminate_delta(
         &mut self,
-        seat: MemberIndex,
+        index: MemberIndex,
         since: u64,
         from: Option<MemberIndex>,
         urgent: bool,
     ) {
         for link in self.links.iter_mut().filter(|it| it.adjacent) {
-            if Some(link.seat) != from {
-                link.queue.add_news(seat, since, urgent);
+            if Some(link.index) != from {
+                link.queue.add_delta(index, since, urgent);
             }
         }
     }
 
     /// Sends a queued update, using the current state.
     pub(super) fn send_update(&mut self, to: MemberIndex, about: MemberIndex, update: &Update) {
-        let node = self.table.roster.id(about);
-        if let Some(since) = update.news_since {
+        let node = self.table.member_rings.id(about);
+        if let Some(since) = update.delta_since {
             self.send_delta(to, about, since);
         }
         let Some(life) = self.suspicions.get(about).map(|it| it.life) else {
             return;
         };
         for (by, kernel) in &update.suspicions {
-            let by = self.table.roster.id(*by);
+            let by = self.table.member_rings.id(*by);
             let kernel = *kernel;
             let suspect = Message::Suspect {
                 node,
@@ -366,7 +383,7 @@ impl Gossip {
     }
 
     pub(super) fn send_delta(&mut self, to: MemberIndex, about: MemberIndex, since: u64) {
-        let node = self.table.roster.id(about);
+        let node = self.table.member_rings.id(about);
         let record = self.table.get(about);
         let life = record.life;
         if let Some(reason) = record.dead {
@@ -386,17 +403,17 @@ impl Gossip {
             return;
         }
         let now = self.clock.now();
-        let told = self.told.get(&from).copied().unwrap_or_default();
-        if told != Time::ZERO && now < told + RENOTIFY_INTERVAL {
+        let notified = self.notified.get(&from).copied().unwrap_or_default();
+        if notified != Time::ZERO && now < notified + RENOTIFY_INTERVAL {
             return;
         }
-        self.told.retain(|_, at| now < *at + RENOTIFY_INTERVAL);
-        self.told.insert(from, now);
+        self.notified.retain(|_, at| now < *at + RENOTIFY_INTERVAL);
+        self.notified.insert(from, now);
         let accuser = suspicion.and_then(|it| it.accusers().first().copied());
         match accuser {
             Some((by, kernel)) => {
                 let update = Update {
-                    news_since: None,
+                    delta_since: None,
                     suspicions: vec![(by, kernel)],
                 };
                 self.send_update(from, from, &update);

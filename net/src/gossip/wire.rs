@@ -187,7 +187,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_read_or_left(mut bytes in prop::collection::vec(any::<u8>(), 0..1_200)) {
+        fn arbitrary_bytes_are_parsed_or_ignored(mut bytes in prop::collection::vec(any::<u8>(), 0..1_200)) {
             let _ = messages(&bytes).count();
             if let Some(first) = bytes.first_mut() {
                 *first = VERSION;
@@ -196,7 +196,7 @@ mod tests {
         }
 
         #[test]
-        fn damage_is_survived(text in message(), at in any::<prop::sample::Index>(), bits in 1u8..) {
+        fn corrupt_datagrams_never_panic(text in message(), at in any::<prop::sample::Index>(), bits in 1u8..) {
             let mut packet = Packet::new();
             prop_assert!(packet.push(&text).is_none());
             let mut bytes = packet.into_bytes();
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_are_written_as_their_releases_understand_them() {
+    fn wire_format_is_stable_across_releases() {
         let node = NodeId(1);
         let by = NodeId(2);
         let about = NodeId(3);
@@ -289,7 +289,7 @@ mod tests {
         let again = |bytes: &[u8]| Ok::<_, String>(pack(messages(bytes).collect()));
         let mut group = golden::Group::open("gossip", golden::Form::Exact);
         for (number, message) in text.into_iter().enumerate() {
-            group.hold(&format!("{number:02}"), pack(vec![message]), again);
+            group.check_sample(&format!("{number:02}"), pack(vec![message]), again);
         }
         group.finish();
     }
@@ -297,8 +297,8 @@ mod tests {
     #[test]
     fn claimed_length_allocates_nothing() {
         // A `Buckets` message that claims 2^63 hashes and contains none.
-        let lie = [VERSION, 9, 253, 0, 0, 0, 0, 0, 0, 0, 128];
-        assert_eq!(messages(&lie).count(), 0);
+        let forged = [VERSION, 9, 253, 0, 0, 0, 0, 0, 0, 0, 128];
+        assert_eq!(messages(&forged).count(), 0);
     }
 
     #[test]

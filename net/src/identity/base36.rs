@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_beyond_the_bytes_is_refused() {
+    fn overflowing_number_is_rejected() {
         assert_eq!(
             decode::<16>("f5lxx1zz5pnorynqglhzmsp34"),
             Err(DecodeError::TooLarge)

@@ -6,16 +6,15 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
-    PublicKeyData, SanType, SerialNumber,
+    BasicConstraints, Certificate, CertificateParams, CertificateSigningRequestParams,
+    DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use thiserror::Error;
 
 use super::name::{NameError, check, server_name, spiffe_id};
-use super::request::read_request;
 use super::{BACKDATE, PeerIdentity, Role, peer, serial, sha256};
 
 const ROOT_VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
@@ -260,10 +259,41 @@ pub(super) fn sign_error(error: rcgen::Error) -> IssueError {
     }
 }
 
+/// Maximum size of a signing request, in bytes of PEM.
+pub(super) const MAX_CSR: usize = 16 * 1024;
+
+/// Verifies a signing request and returns the SHA-256 of its public key, as
+/// [`super::NodeKey::digest`] does.
+pub fn requested_key(csr_pem: &str) -> Result<[u8; 32], IssueError> {
+    let request = read_request(csr_pem)?;
+    Ok(sha256(&request.public_key.subject_public_key_info()))
+}
+
+/// Parses a signing request and verifies its proof of possession.
+pub(super) fn read_request(csr_pem: &str) -> Result<CertificateSigningRequestParams, IssueError> {
+    let unusable = |reason: String| IssueError::Request { reason };
+    if csr_pem.len() > MAX_CSR {
+        return Err(unusable(format!(
+            "its size of {} bytes exceeds the limit of {MAX_CSR}",
+            csr_pem.len()
+        )));
+    }
+    let request = CertificateSigningRequestParams::from_pem(csr_pem)
+        .map_err(|error| unusable(error.to_string()))?;
+    let key = &request.public_key;
+    // 0x04 and two coordinates of 32 bytes: an uncompressed point on P-256.
+    let is_p256 = *key.algorithm() == PKCS_ECDSA_P256_SHA256
+        && key.der_bytes().len() == 65
+        && key.der_bytes()[0] == 4;
+    if !is_p256 {
+        return Err(unusable("its key is not a P-256 key".to_owned()));
+    }
+    Ok(request)
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::NodeKey;
-    use super::super::request::MAX_CSR;
     use super::*;
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -277,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_survives_its_pem() {
+    fn root_round_trips_through_pem() {
         let ca = Ca::create("c1", SystemTime::now()).unwrap();
         let again = Ca::from_pem(ca.root_pem(), &ca.key_pem()).unwrap();
         assert_eq!(ca.digest(), again.digest());
@@ -306,14 +336,21 @@ mod tests {
     fn identity_requested_in_the_csr_is_ignored() {
         let ca = Ca::create("c1", SystemTime::now()).unwrap();
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
-        let mut wish = CertificateParams::new(vec!["manager-1.swarmr".to_owned()]).unwrap();
-        wish.distinguished_name
+        let mut requested_params =
+            CertificateParams::new(vec!["manager-1.swarmr".to_owned()]).unwrap();
+        requested_params
+            .distinguished_name
             .push(DnType::CommonName, "manager-1");
-        wish.distinguished_name
+        requested_params
+            .distinguished_name
             .push(DnType::OrganizationalUnitName, "swarm-manager");
-        wish.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        wish.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let csr = wish.serialize_request(&key).unwrap().pem().unwrap();
+        requested_params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        requested_params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        let csr = requested_params
+            .serialize_request(&key)
+            .unwrap()
+            .pem()
+            .unwrap();
 
         let certificate = leaf(&issue(&ca, &csr).unwrap());
         let parsed = peer::parse(&certificate).unwrap();
@@ -353,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_that_could_be_read_as_others_are_refused() {
+    fn ambiguous_ids_are_rejected() {
         let ca = Ca::create("c1", SystemTime::now()).unwrap();
         let csr = NodeKey::generate().unwrap().csr().unwrap();
         for bad in ["", "a.b", "a/b", "A"] {

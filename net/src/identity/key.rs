@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_survives_its_pem_and_never_shows_in_debug() {
+    fn key_round_trips_through_pem_and_is_redacted_in_debug() {
         let key = NodeKey::generate().unwrap();
         let again = NodeKey::from_pem(&key.to_pem()).unwrap();
         assert_eq!(key.private_der(), again.private_der());
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_key_is_refused() {
+    fn invalid_key_pem_is_rejected() {
         let error = NodeKey::from_pem("").err().unwrap();
         assert!(error.reason.starts_with("PEM error"), "{error}");
         let error =

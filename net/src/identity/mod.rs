@@ -16,26 +16,25 @@ mod key;
 mod name;
 mod node;
 mod peer;
-mod request;
 mod role;
 mod serial;
 mod succession;
 mod token;
 
 pub use base36::random_id;
+pub use ca::requested_key;
 pub use ca::{Ca, CaError, IssueError, root_ends};
 pub use client::{ClientCertificate, fingerprint};
 pub use key::{KeyError, NodeKey};
 pub use name::{NameError, server_name};
 pub use node::{IdentityError, NodeIdentity};
 pub use peer::{CertificateError, PeerIdentity};
-pub use request::requested_key;
 pub use role::Role;
 pub use succession::SuccessionError;
 pub use token::{Token, TokenError};
 
 pub(crate) use crypto::{provider, sha256};
-pub(crate) use peer::shown_key;
+pub(crate) use peer::leaf_key_digest;
 
 /// Certificates are valid from this long before they are signed, so that a node with a slow clock
 /// accepts them.

@@ -50,10 +50,10 @@ impl PeerIdentity {
     ) -> Result<Self, CertificateError> {
         let subject = certificate.subject();
         let identity = Self {
-            node_id: only(subject.iter_common_name(), "common name")?,
-            role: Role::from_unit(&only(subject.iter_organizational_unit(), "role")?)
+            node_id: single_value(subject.iter_common_name(), "common name")?,
+            role: Role::from_unit(&single_value(subject.iter_organizational_unit(), "role")?)
                 .ok_or(CertificateError::Field { field: "role" })?,
-            cluster: only(subject.iter_organization(), "cluster id")?,
+            cluster: single_value(subject.iter_organization(), "cluster id")?,
             as_of: serial::as_of(certificate.raw_serial()),
         };
         let unusable = |field| move |_| CertificateError::Field { field };
@@ -61,7 +61,7 @@ impl PeerIdentity {
         check("cluster id", &identity.cluster).map_err(unusable("cluster id"))?;
         if !identity.is_named_by(certificate) {
             return Err(CertificateError::Names {
-                subject: show(subject),
+                subject: format_name(subject),
             });
         }
         Ok(identity)
@@ -85,7 +85,7 @@ impl PeerIdentity {
 
 /// Returns the SHA-256 of the public key in a chain's first certificate, as
 /// [`super::NodeKey::digest`] does.
-pub(crate) fn shown_key(chain: &[CertificateDer<'_>]) -> Option<[u8; 32]> {
+pub(crate) fn leaf_key_digest(chain: &[CertificateDer<'_>]) -> Option<[u8; 32]> {
     let certificate = parse(chain.first()?).ok()?;
     Some(sha256(certificate.public_key().raw))
 }
@@ -106,7 +106,7 @@ pub(crate) fn parse<'a>(
 }
 
 /// Returns the single value of a subject field. A repeated field is rejected as ambiguous.
-fn only<'a>(
+fn single_value<'a>(
     mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>,
     field: &'static str,
 ) -> Result<String, CertificateError> {
@@ -119,7 +119,7 @@ fn only<'a>(
     }
 }
 
-fn show(name: &X509Name<'_>) -> String {
+fn format_name(name: &X509Name<'_>) -> String {
     name.to_string().escape_debug().to_string()
 }
 
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_that_its_names_do_not_bear_out_is_refused() {
+    fn subject_that_mismatches_its_sans_is_rejected() {
         let mut der = certificate().to_vec();
         let subject = der.windows(2).position(|pair| pair == b"n1").unwrap();
         der[subject..subject + 2].copy_from_slice(b"n2");
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_names_no_node() {
+    fn root_certificate_has_no_node_identity() {
         let ca = Ca::create("c1", SystemTime::now()).unwrap();
         let root = CertificateDer::from_pem_slice(ca.root_pem().as_bytes()).unwrap();
         assert_eq!(

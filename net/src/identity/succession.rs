@@ -19,10 +19,10 @@ use super::node::{IdentityError, NodeIdentity};
 use super::{BACKDATE, NodeKey, Role, peer};
 
 /// Lifetime of the trial certificate that tests a rotation before anything depends on it.
-const TRIAL: Duration = Duration::from_secs(3600);
+const TRIAL_VALIDITY: Duration = Duration::from_secs(3600);
 /// Minimum remaining lifetime that a new root must have. No certificate outlives its root, so every
 /// node would be locked out when the root expires.
-const SHORTEST_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
+const MIN_REMAINING_VALIDITY: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// A root cannot replace another.
 #[derive(Debug, Error)]
@@ -61,7 +61,7 @@ impl Ca {
         if constraints.is_some_and(|it| it.value.path_len_constraint == Some(0)) {
             return Err(SuccessionError::NoSuccessor);
         }
-        if next.root_ends() < now + SHORTEST_LIFE {
+        if next.root_ends() < now + MIN_REMAINING_VALIDITY {
             return Err(SuccessionError::EndsSoon);
         }
         let mut params = CertificateParams::default();
@@ -93,7 +93,7 @@ impl Ca {
         let csr = key
             .csr()
             .map_err(|error| refused("the new")(error.into()))?;
-        let chain = next.issue(&csr, "trial", Role::Worker, "trial", TRIAL, now)?;
+        let chain = next.issue(&csr, "trial", Role::Worker, "trial", TRIAL_VALIDITY, now)?;
         NodeIdentity::from_pem(&chain, key.clone(), next.root_pem()).map_err(refused("the new"))?;
         let chain = format!("{chain}{signed}");
         NodeIdentity::from_pem(&chain, key, self.root_pem()).map_err(refused("the current"))?;
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_that_nothing_could_follow_is_refused() {
+    fn root_that_cannot_be_rotated_is_rejected() {
         let last = foreign(BasicConstraints::Constrained(0), 365 * DAY);
         let refused = authority().cross_sign(&last, SystemTime::now());
         assert!(matches!(refused, Err(SuccessionError::NoSuccessor)));

@@ -183,7 +183,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_token_survives_being_written_and_read(digest: [u8; 32], secret: [u8; 16]) {
+        fn token_round_trips(digest: [u8; 32], secret: [u8; 16]) {
             let token = Token { digest, secret };
             let text = token.to_string();
             prop_assert_eq!(Token::parse(&text), Ok(token));
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_has_dockers_shape() {
+    fn token_has_dockers_format() {
         let text = Token::generate([7; 32]).to_string();
         let parts: Vec<&str> = text.split('-').collect();
         let lengths: Vec<usize> = parts.iter().map(|part| part.len()).collect();
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_of_the_finger_shows() {
+    fn typo_in_a_token_is_detected() {
         let made = Token::generate([3; 32]).to_string();
         assert!(Token::parse(&made).unwrap().is_sound());
         assert!(Token::parse(&made).unwrap().with_digest([4; 32]).is_sound());

@@ -39,14 +39,14 @@ pub(super) struct Driver {
     published: watch::Sender<Arc<View>>,
     began: Instant,
     /// When the gossip traffic counters were last logged.
-    counted: Instant,
+    traffic_logged_at: Instant,
     stop: CancellationToken,
 }
 
 /// Number of queued inputs that are processed in one batch.
 const BATCH: usize = 64;
 /// Interval between debug log lines with the gossip traffic counters.
-const COUNT_EVERY: Duration = Duration::from_secs(5);
+const TRAFFIC_LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum sleep when nothing is due.
 const MAX_SLEEP: Duration = Duration::from_secs(3_600);
 
@@ -78,7 +78,7 @@ impl Driver {
             view: View::default(),
             published,
             began: Instant::now(),
-            counted: Instant::now(),
+            traffic_logged_at: Instant::now(),
             stop,
         }
     }
@@ -99,12 +99,12 @@ impl Driver {
                 changed = members.changed() => {
                     if changed.is_err() { return }
                     let news = members.borrow_and_update().clone();
-                    self.meet(news);
+                    self.update_members(news);
                 }
                 changed = local_facts.changed() => {
                     if changed.is_err() { return }
                     let news = local_facts.borrow_and_update().clone();
-                    self.say(news);
+                    self.announce_local_facts(news);
                 }
                 input = inputs.recv() => {
                     let mut next = input;
@@ -129,7 +129,7 @@ impl Driver {
                     self.gossip.wake(now);
                 }
             }
-            self.act();
+            self.process_outputs();
         }
     }
 
@@ -162,7 +162,7 @@ impl Driver {
         }
     }
 
-    fn meet(&mut self, members: Arc<Members>) {
+    fn update_members(&mut self, members: Arc<Members>) {
         for member in members.iter() {
             if let Some(address) = member.address {
                 self.pool.set_address(&member.name, address);
@@ -171,15 +171,16 @@ impl Driver {
         self.members = members;
         let now = self.now();
         self.gossip
-            .set_members(now, Arc::clone(&self.members.roster));
+            .set_members(now, Arc::clone(&self.members.member_rings));
         let members = &self.members;
-        self.links.keep(|node| members.get(node).is_some());
-        self.view.keep(&self.members);
+        self.links
+            .retain_members(|node| members.get(node).is_some());
+        self.view.retain_members(&self.members);
         self.publish();
     }
 
     /// Replaces the announced phases of this node's tasks.
-    fn say(&mut self, local_facts: Arc<LocalFacts>) {
+    fn announce_local_facts(&mut self, local_facts: Arc<LocalFacts>) {
         let now = self.now();
         for task in self
             .local_facts
@@ -201,7 +202,7 @@ impl Driver {
     }
 
     /// Performs the state machine's pending actions.
-    fn act(&mut self) {
+    fn process_outputs(&mut self) {
         let mut news = false;
         while let Some(output) = self.gossip.take() {
             match output {
@@ -221,8 +222,10 @@ impl Driver {
         if news {
             self.publish();
         }
-        if tracing::enabled!(tracing::Level::DEBUG) && self.counted.elapsed() >= COUNT_EVERY {
-            self.counted = Instant::now();
+        if tracing::enabled!(tracing::Level::DEBUG)
+            && self.traffic_logged_at.elapsed() >= TRAFFIC_LOG_INTERVAL
+        {
+            self.traffic_logged_at = Instant::now();
             let Sent { packets, bytes } = self.links.sent();
             tracing::debug!(packets, bytes, "gossip traffic sent");
         }
@@ -230,12 +233,12 @@ impl Driver {
 
     fn probe_kernel(&self, node: NodeId) {
         if let Some(address) = self.members.get(node).and_then(|it| it.address) {
-            self.kernels.ask(node, address);
+            self.kernels.probe(node, address);
         }
     }
 
     fn publish(&mut self) {
-        for node in self.hosts.follow(&self.view.absent) {
+        for node in self.hosts.sync_absent(&self.view.absent) {
             self.probe_kernel(node);
         }
         self.view.live_hosts = self.hosts.live();

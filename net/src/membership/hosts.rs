@@ -11,7 +11,7 @@ use crate::gossip::NodeId;
 /// has begun still counts.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(400);
 /// Unanswered probes in a row after which a host counts as lost.
-const MISSES: u32 = 3;
+const MAX_MISSED_PROBES: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Hosts {
@@ -30,7 +30,7 @@ struct Host {
 impl Hosts {
     /// Updates the tracked hosts to match `absent`, the nodes that gossip suspects or has declared
     /// dead. Returns the newly absent nodes, which the caller probes immediately.
-    pub(super) fn follow(&mut self, absent: &BTreeMap<NodeId, Absence>) -> Vec<NodeId> {
+    pub(super) fn sync_absent(&mut self, absent: &BTreeMap<NodeId, Absence>) -> Vec<NodeId> {
         self.absent.retain(|node, _| absent.contains_key(node));
         let mut new = Vec::new();
         for (node, absence) in absent {
@@ -44,12 +44,12 @@ impl Hosts {
     }
 
     /// Returns the absent nodes whose kernels are due for another probe, and counts each probe as
-    /// unanswered until `answered` is called. A host that has missed `MISSES` probes is marked as
+    /// unanswered until `answered` is called. A host that has missed `MAX_MISSED_PROBES` probes is marked as
     /// lost and is no longer probed.
     pub(super) fn next_round(&mut self) -> Vec<NodeId> {
         let mut probed = Vec::new();
         for (node, host) in &mut self.absent {
-            host.is_lost |= host.unanswered >= MISSES;
+            host.is_lost |= host.unanswered >= MAX_MISSED_PROBES;
             if !host.is_lost {
                 host.unanswered += 1;
                 probed.push(*node);
@@ -86,7 +86,10 @@ mod tests {
 
     fn suspected() -> Hosts {
         let mut hosts = Hosts::default();
-        assert_eq!(hosts.follow(&[(NODE, Absence::Suspected)].into()), [NODE]);
+        assert_eq!(
+            hosts.sync_absent(&[(NODE, Absence::Suspected)].into()),
+            [NODE]
+        );
         hosts
     }
 
@@ -105,12 +108,15 @@ mod tests {
     fn a_host_that_stopped_answering_stays_lost_until_its_daemon_returns() {
         let mut hosts = suspected();
         hosts.answered(NODE);
-        for _ in 0..=MISSES {
+        for _ in 0..=MAX_MISSED_PROBES {
             hosts.next_round();
         }
         hosts.answered(NODE);
         assert!(hosts.live().is_empty() && !hosts.is_probing());
-        hosts.follow(&BTreeMap::new());
-        assert_eq!(hosts.follow(&[(NODE, Absence::Suspected)].into()), [NODE]);
+        hosts.sync_absent(&BTreeMap::new());
+        assert_eq!(
+            hosts.sync_absent(&[(NODE, Absence::Suspected)].into()),
+            [NODE]
+        );
     }
 }

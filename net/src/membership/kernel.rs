@@ -22,23 +22,23 @@ const MAX_CONCURRENT: usize = 64;
 /// Probes kernels by connecting to a TCP port without a listener. A refusal counts as an answer.
 #[derive(Debug)]
 pub(super) struct KernelProber {
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     inputs: mpsc::Sender<Input>,
     tracker: TaskTracker,
 }
 
 impl KernelProber {
     pub(super) fn new(inputs: mpsc::Sender<Input>, tracker: TaskTracker) -> Self {
-        let places = Arc::new(Semaphore::new(MAX_CONCURRENT));
+        let permits = Arc::new(Semaphore::new(MAX_CONCURRENT));
         Self {
-            places,
+            permits,
             inputs,
             tracker,
         }
     }
 
-    pub(super) fn ask(&self, node: NodeId, address: SocketAddr) {
-        let Ok(place) = self.places.clone().try_acquire_owned() else {
+    pub(super) fn probe(&self, node: NodeId, address: SocketAddr) {
+        let Ok(permit) = self.permits.clone().try_acquire_owned() else {
             return;
         };
         let inputs = self.inputs.clone();
@@ -52,7 +52,7 @@ impl KernelProber {
                 ),
                 Err(_) => false,
             };
-            drop(place);
+            drop(permit);
             if answered {
                 // If the queue is full, the kernel is probed again later.
                 let _ = inputs.try_send(Input::KernelAnswered(node));

@@ -16,11 +16,11 @@ use crate::quic::{Connection, Pool, Sent};
 const DIAL_DEADLINE: Duration = Duration::from_millis(1_000);
 /// Delay before the node with the higher ID dials, so that two nodes do not dial each other at
 /// once.
-const YIELD: Duration = Duration::from_millis(60);
+const TIE_BREAK_DELAY: Duration = Duration::from_millis(60);
 /// Maximum number of datagrams that wait for a connection. The oldest are dropped.
 const MAX_QUEUED: usize = 8;
 /// Maximum number of concurrent dials.
-const DIALS: usize = 64;
+const MAX_CONCURRENT_DIALS: usize = 64;
 /// Idle timeout of a connection. Neighbours send a heartbeat every half second.
 const IDLE: Duration = Duration::from_secs(10);
 
@@ -64,9 +64,9 @@ impl Links {
     /// Sends a datagram, dialling first if necessary. `name` is the node's ID in its certificate.
     pub(super) fn send(&mut self, to: NodeId, name: &str, datagram: Vec<u8>) {
         let datagram = Bytes::from(datagram);
-        if let Some(standing) = self.up.get_mut(&to) {
-            forget_lost(standing, &mut self.sent);
-            if let Some(connection) = standing.last() {
+        if let Some(connections) = self.up.get_mut(&to) {
+            forget_lost(connections, &mut self.sent);
+            if let Some(connection) = connections.last() {
                 // Sending fails if the datagram is too large for the path, or the connection has
                 // just closed. Treat that as packet loss.
                 if let Err(error) = connection.send_datagram(datagram) {
@@ -81,7 +81,7 @@ impl Links {
             if waiting.len() > MAX_QUEUED {
                 waiting.pop_front();
             }
-        } else if self.waiting.len() < DIALS {
+        } else if self.waiting.len() < MAX_CONCURRENT_DIALS {
             self.waiting.insert(to, VecDeque::from([datagram]));
             self.dial(to, name);
         }
@@ -92,15 +92,15 @@ impl Links {
         for datagram in self.waiting.remove(&node).unwrap_or_default() {
             let _ = connection.send_datagram(datagram);
         }
-        let standing = self.up.entry(node).or_default();
-        forget_lost(standing, &mut self.sent);
-        standing.push(connection);
+        let connections = self.up.entry(node).or_default();
+        forget_lost(connections, &mut self.sent);
+        connections.push(connection);
     }
 
     /// Returns the total gossip traffic that this node has sent.
     pub(super) fn sent(&self) -> Sent {
-        let standing = self.up.values().flatten();
-        standing.fold(self.sent, |all, it| add(all, it.sent()))
+        let connections = self.up.values().flatten();
+        connections.fold(self.sent, |all, it| add(all, it.sent()))
     }
 
     pub(super) fn not_connected(&mut self, node: NodeId) {
@@ -108,14 +108,14 @@ impl Links {
     }
 
     /// Closes the connections to nodes that are no longer members.
-    pub(super) fn keep(&mut self, is_member: impl Fn(NodeId) -> bool) {
+    pub(super) fn retain_members(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.waiting.retain(|node, _| is_member(*node));
-        self.up.retain(|node, standing| {
-            let keep = is_member(*node);
-            if !keep {
-                standing.iter().for_each(|it| it.close("not a member"));
+        self.up.retain(|node, connections| {
+            let is_kept = is_member(*node);
+            if !is_kept {
+                connections.iter().for_each(|it| it.close("not a member"));
             }
-            keep
+            is_kept
         });
     }
 
@@ -129,7 +129,7 @@ impl Links {
         self.tracker.spawn(async move {
             let dial = async {
                 if yields {
-                    tokio::time::sleep(YIELD).await;
+                    tokio::time::sleep(TIE_BREAK_DELAY).await;
                 }
                 pool.get(&name, alpn, DIAL_DEADLINE).await
             };
@@ -151,8 +151,8 @@ impl Links {
     }
 }
 
-fn forget_lost(standing: &mut Vec<Connection>, sent: &mut Sent) {
-    standing.retain(|connection| {
+fn forget_lost(connections: &mut Vec<Connection>, sent: &mut Sent) {
+    connections.retain(|connection| {
         let lost = connection.lost().is_some();
         if lost {
             *sent = add(*sent, connection.sent());

@@ -20,7 +20,7 @@ pub struct Member {
 /// All nodes of the cluster, including this one. Every node must have the same list.
 #[derive(Debug)]
 pub struct Members {
-    pub(super) roster: Arc<MemberRings>,
+    pub(super) member_rings: Arc<MemberRings>,
     by_id: BTreeMap<NodeId, Member>,
     by_name: BTreeMap<String, NodeId>,
 }
@@ -31,7 +31,7 @@ impl Members {
         let by_id: BTreeMap<_, _> = all.map(|member| (member.id, member)).collect();
         let by_name = by_id.values().map(|it| (it.name.clone(), it.id)).collect();
         Self {
-            roster: Arc::new(MemberRings::new(by_id.keys().copied())),
+            member_rings: Arc::new(MemberRings::new(by_id.keys().copied())),
             by_id,
             by_name,
         }

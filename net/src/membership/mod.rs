@@ -60,7 +60,7 @@ pub struct Settings {
 pub struct Membership {
     inputs: mpsc::Sender<Input>,
     view: watch::Receiver<Arc<View>>,
-    _ends: tokio_util::sync::DropGuard,
+    _stop_guard: tokio_util::sync::DropGuard,
 }
 
 impl Membership {
@@ -88,7 +88,7 @@ impl Membership {
         Self {
             inputs,
             view,
-            _ends: stop.drop_guard(),
+            _stop_guard: stop.drop_guard(),
         }
     }
 

@@ -60,9 +60,16 @@ impl Cluster {
         let local_facts = watch::Sender::new(Arc::default());
         let tracker = TaskTracker::new();
         let stop = CancellationToken::new();
-        let of_members = members.subscribe();
-        let of_told = local_facts.subscribe();
-        let membership = Membership::start(settings, pool, of_members, of_told, &tracker, &stop);
+        let members_receiver = members.subscribe();
+        let facts_receiver = local_facts.subscribe();
+        let membership = Membership::start(
+            settings,
+            pool,
+            members_receiver,
+            facts_receiver,
+            &tracker,
+            &stop,
+        );
         let membership = Arc::new(membership);
         let serving = Arc::downgrade(&membership);
         let handler = move |connection| {
@@ -119,7 +126,7 @@ impl Node {
         address
     }
 
-    async fn believes(&self, what: &str, mut holds: impl FnMut(&View) -> bool) {
+    async fn wait_for_view(&self, what: &str, mut holds: impl FnMut(&View) -> bool) {
         let mut view = self.view.clone();
         let believed = tokio::time::timeout(WAIT_LIMIT, view.wait_for(|view| holds(view))).await;
         assert!(
@@ -141,16 +148,17 @@ async fn task_reports_reach_all_nodes_and_are_withdrawn() {
         .send_replace(Arc::new(LocalFacts::from([(task, Phase::Draining)])));
     for node in nodes.iter().filter(|node| node.id != message.0) {
         let draining = |view: &View| view.tasks.get(&message) == Some(&Phase::Draining);
-        node.believes("the task drains", draining).await;
+        node.wait_for_view("the task drains", draining).await;
     }
     nodes[3].local_facts.send_replace(Arc::default());
     for node in nodes.iter().filter(|node| node.id != message.0) {
         let gone = |view: &View| view.tasks.is_empty();
-        node.believes("the gossip facts are withdrawn", gone).await;
+        node.wait_for_view("the gossip facts are withdrawn", gone)
+            .await;
     }
     // Check before the first node stops, because the others would soon suspect it.
     for node in &nodes {
-        node.believes("all members are present", |view| view.absent.is_empty())
+        node.wait_for_view("all members are present", |view| view.absent.is_empty())
             .await;
     }
     for node in nodes {
@@ -166,14 +174,14 @@ async fn stopped_node_is_suspected_declared_dead_and_rejoins() {
     let lost = nodes.remove(2);
     let id = lost.id;
     for node in &nodes {
-        node.believes("all members are present", |view| view.absent.is_empty())
+        node.wait_for_view("all members are present", |view| view.absent.is_empty())
             .await;
     }
     let address = lost.end().await;
     let absence = |view: &View| view.absent.get(&id).copied();
     for node in &nodes {
         let mut seen = Vec::new();
-        node.believes("it has ended", |view| {
+        node.wait_for_view("it has ended", |view| {
             seen.extend(absence(view));
             // This host's kernel refuses connections to the node's port, which counts as an answer.
             absence(view) == Some(Absence::Unresponsive)
@@ -184,10 +192,10 @@ async fn stopped_node_is_suspected_declared_dead_and_rejoins() {
     let again = cluster.start(id.0, 2, address);
     again.members.send_replace(members);
     for node in &nodes {
-        node.believes("it is back", |view| view.absent.is_empty())
+        node.wait_for_view("it is back", |view| view.absent.is_empty())
             .await;
     }
     again
-        .believes("all members are present", |view| view.absent.is_empty())
+        .wait_for_view("all members are present", |view| view.absent.is_empty())
         .await;
 }

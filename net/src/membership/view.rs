@@ -63,7 +63,7 @@ impl View {
     }
 
     /// Removes the entries of nodes that have left the cluster.
-    pub(super) fn keep(&mut self, members: &Members) {
+    pub(super) fn retain_members(&mut self, members: &Members) {
         self.members = members.iter().count();
         self.absent.retain(|node, _| members.get(*node).is_some());
         self.tasks

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mac_follows_from_the_address() {
+    fn mac_is_derived_from_the_address() {
         let mac = mac_of(Ipv4Addr::new(10, 0, 1, 255));
         assert_eq!(mac.to_string(), "02:42:0a:00:01:ff");
     }

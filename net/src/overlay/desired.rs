@@ -106,7 +106,7 @@ impl DesiredNetwork {
     }
 
     /// Returns all remote endpoints: the peers' gateways and their containers.
-    pub(super) fn stations(&self) -> impl Iterator<Item = DesiredRemote> + '_ {
+    pub(super) fn remote_endpoints(&self) -> impl Iterator<Item = DesiredRemote> + '_ {
         let gateways = self
             .peers
             .iter()

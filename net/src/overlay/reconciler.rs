@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use super::diff::is_made;
+use super::diff::is_bridge_ready;
 use super::kernel::{Kernel, NetlinkError};
 use super::observe::observe;
 use super::sysctl::{self, Sysctl};
@@ -78,7 +78,7 @@ impl Overlay {
     }
 
     /// Returns whether `desired` is known to have been applied completely.
-    pub(crate) fn has_done(&self, desired: &DesiredOverlay) -> bool {
+    pub(crate) fn is_applied(&self, desired: &DesiredOverlay) -> bool {
         self.done.as_ref() == Some(desired)
     }
 
@@ -108,13 +108,13 @@ impl Overlay {
             // A bridge that was missing from the cached state may exist by now.
             desired.networks.iter().all(|network| {
                 let bridge = observed.bridges.get(&network.bridge);
-                bridge.is_some_and(|bridge| is_made(network, bridge))
+                bridge.is_some_and(|bridge| is_bridge_ready(network, bridge))
             })
         });
         let observed = match believed {
             Some(observed) => observed,
             None => {
-                let observed = self.look(desired, problems).await?;
+                let observed = self.observe_kernel(desired, problems).await?;
                 self.prepare(desired, &observed, problems).await;
                 observed
             }
@@ -130,10 +130,10 @@ impl Overlay {
         problems: &mut Vec<OverlayProblem>,
     ) -> Option<(Plan, Vec<String>)> {
         self.doubt();
-        let observed = self.look(desired, problems).await?;
+        let observed = self.observe_kernel(desired, problems).await?;
         let sysctls = sysctls(desired, &observed).into_iter();
-        let lost = sysctls.filter(|switch| !switch.is_set());
-        let lost: Vec<String> = lost.map(|switch| switch.to_string()).collect();
+        let lost = sysctls.filter(|sysctl| !sysctl.is_set());
+        let lost: Vec<String> = lost.map(|sysctl| sysctl.to_string()).collect();
         self.prepared &= lost.is_empty();
         Some((self.follow(desired, observed, problems), lost))
     }
@@ -195,7 +195,7 @@ impl Overlay {
         problems
     }
 
-    async fn look(
+    async fn observe_kernel(
         &mut self,
         desired: &DesiredOverlay,
         problems: &mut Vec<OverlayProblem>,
@@ -265,7 +265,7 @@ fn sysctls(desired: &DesiredOverlay, observed: &ObservedOverlay) -> Vec<Sysctl> 
         sysctls.extend(sysctl::of_ipv6());
     }
     let bridges = desired.networks.iter().map(|network| &network.bridge);
-    let there = bridges.filter(|bridge| observed.bridges.contains_key(*bridge));
-    sysctls.extend(there.flat_map(|bridge| sysctl::of_bridge(bridge)));
+    let existing = bridges.filter(|bridge| observed.bridges.contains_key(*bridge));
+    sysctls.extend(existing.flat_map(|bridge| sysctl::of_bridge(bridge)));
     sysctls
 }

@@ -77,8 +77,8 @@ fn drop_forwarded_by_default(program: &str) -> io::Result<()> {
             .args(arguments.split(' '))
             .output()?;
         if !output.status.success() {
-            let complaint = String::from_utf8_lossy(&output.stderr);
-            return Err(io::Error::other(complaint.trim().to_owned()));
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            return Err(io::Error::other(stderr.trim().to_owned()));
         }
         Ok(output.stdout)
     };
@@ -200,9 +200,9 @@ pub(super) fn of_bridge(bridge: &str) -> Vec<Sysctl> {
 /// Disables `route_localnet`, which is unsafe to leave enabled on a bridge that swarmr no longer
 /// uses.
 pub(super) fn release_bridge(bridge: &str) {
-    let switch = Sysctl::new(of_device(bridge, "route_localnet"), "0");
-    if switch.path.exists()
-        && let Err(error) = switch.set()
+    let sysctl = Sysctl::new(of_device(bridge, "route_localnet"), "0");
+    if sysctl.path.exists()
+        && let Err(error) = sysctl.set()
     {
         tracing::warn!(%error, "cannot reset route_localnet on a bridge");
     }
@@ -210,9 +210,9 @@ pub(super) fn release_bridge(bridge: &str) {
 
 /// Disables IPv6 on a device. Does nothing if the kernel has no IPv6.
 pub(crate) fn turn_off_ipv6(device: &str) {
-    let switch = Sysctl::new(format!("{DEVICES6}/{device}/disable_ipv6"), "1");
-    if switch.path.exists()
-        && let Err(error) = switch.set()
+    let sysctl = Sysctl::new(format!("{DEVICES6}/{device}/disable_ipv6"), "1");
+    if sysctl.path.exists()
+        && let Err(error) = sysctl.set()
     {
         tracing::debug!(%error, "cannot disable IPv6 on a device");
     }

@@ -32,7 +32,7 @@ impl LinkEvents {
         let reader = tokio::spawn(async move {
             use futures::StreamExt;
             while let Some((message, _)) = messages.next().await {
-                if matters(&message) {
+                if needs_reconcile(&message) {
                     count.send_modify(|count| *count += 1);
                 }
             }
@@ -60,7 +60,7 @@ impl LinkEvents {
 
 /// Returns whether an event requires reconciliation. That is the case for address changes, removed
 /// links, and new or changed links other than bridge ports that already have hairpin mode on.
-fn matters(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool {
+fn needs_reconcile(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool {
     let NetlinkPayload::InnerMessage(message) = &message.payload else {
         return false;
     };

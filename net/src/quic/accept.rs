@@ -18,7 +18,7 @@ use super::hello;
 use super::limits::ANONYMOUS_STREAMS;
 use super::refusal::{Refusal, RefusalCode};
 use super::router::{Access, Route, check_access};
-use crate::identity::{PeerIdentity, shown_key};
+use crate::identity::{PeerIdentity, leaf_key_digest};
 
 /// Accepts connections until the endpoint shuts down.
 pub(crate) async fn accept_loop(shared: Arc<Shared>) {
@@ -30,19 +30,19 @@ pub(crate) async fn accept_loop(shared: Arc<Shared>) {
         let Some(incoming) = incoming else {
             return;
         };
-        greet(&shared, incoming);
+        handle_incoming(&shared, incoming);
     }
 }
 
 /// Admits or refuses an incoming connection, or requests address validation, without blocking.
-fn greet(shared: &Arc<Shared>, incoming: Incoming) {
+fn handle_incoming(shared: &Arc<Shared>, incoming: Incoming) {
     let address = incoming.remote_address().ip();
     match shared
         .limiter
         .try_acquire(address, incoming.remote_address_validated())
     {
-        Ok(pass) => {
-            let task = serve(Arc::clone(shared), incoming, pass);
+        Ok(permit) => {
+            let task = serve(Arc::clone(shared), incoming, permit);
             let killed = shared.killed.clone();
             shared.tracker.spawn(async move {
                 tokio::select! {
@@ -64,14 +64,14 @@ fn greet(shared: &Arc<Shared>, incoming: Incoming) {
     }
 }
 
-async fn serve(shared: Arc<Shared>, incoming: Incoming, pass: Permit) {
+async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: Permit) {
     let address = incoming.remote_address();
-    let Some((connection, route)) = welcome(&shared, incoming).await else {
+    let Some((connection, route)) = handshake_and_authorize(&shared, incoming).await else {
         shared.counters.refused.fetch_add(1, Ordering::Relaxed);
         return;
     };
     // The connection is established, so release its handshake permit.
-    drop(pass);
+    drop(permit);
     let handler = (route.handler)(connection.clone());
     if connection.peer().identity.is_some() {
         drop(connection);
@@ -91,7 +91,10 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, pass: Permit) {
 
 /// Performs the TLS handshake, authorizes the peer and sends the hello message, all within the
 /// handshake timeout.
-async fn welcome(shared: &Arc<Shared>, incoming: Incoming) -> Option<(Connection, Route)> {
+async fn handshake_and_authorize(
+    shared: &Arc<Shared>,
+    incoming: Incoming,
+) -> Option<(Connection, Route)> {
     let address = incoming.remote_address();
     let until = Instant::now() + shared.limits.handshake_timeout;
     let handshake = match incoming.accept() {
@@ -141,13 +144,13 @@ fn admit(shared: &Arc<Shared>, quic: &quinn::Connection) -> Result<(Connection, 
             )
         })?;
     let peer = peer(quic)?;
-    let pass = acquire_permit(shared, &peer, route.access)?;
+    let permit = acquire_permit(shared, &peer, route.access)?;
     let connection = Connection::register(
         quic.clone(),
         peer,
         alpn,
         route.access,
-        pass,
+        permit,
         &shared.registry,
     );
     if let Err(refusal) = shared.check_admission(&connection) {
@@ -210,7 +213,7 @@ fn peer(quic: &quinn::Connection) -> Result<Peer, Refusal> {
     Ok(Peer {
         identity,
         addr: canonical(quic.remote_address()),
-        key: shown_key(&chain),
+        key: leaf_key_digest(&chain),
     })
 }
 

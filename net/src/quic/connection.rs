@@ -1,11 +1,13 @@
-//! An established QUIC connection, after both peers have authorized it.
+//! An established QUIC connection that both peers have authorized, and the registry of the open ones.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quinn::{ConnectionError, PathStats, RecvStream, SendDatagramError, SendStream};
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
@@ -13,7 +15,6 @@ use thiserror::Error;
 use super::framed::FramedStream;
 use super::handshake_limit::Permit;
 use super::refusal::{Refusal, RefusalCode, printable};
-use super::registry::{Registration, Registry};
 use super::router::Access;
 use crate::identity::PeerIdentity;
 
@@ -43,7 +44,7 @@ pub(crate) struct Inner {
     alpn: &'static str,
     access: Access,
     _registration: Registration,
-    _pass: Option<Permit>,
+    _permit: Option<Permit>,
 }
 
 /// The traffic that one side of a connection has sent, including the handshake, acknowledgements
@@ -94,7 +95,7 @@ impl Connection {
         peer: Peer,
         alpn: &'static str,
         access: Access,
-        pass: Option<Permit>,
+        permit: Option<Permit>,
         registry: &Arc<Registry>,
     ) -> Self {
         let registration = registry.reserve(peer.node_id());
@@ -106,7 +107,7 @@ impl Connection {
                 alpn,
                 access,
                 _registration: registration,
-                _pass: pass,
+                _permit: permit,
             }
         });
         Self { inner }
@@ -236,14 +237,14 @@ impl Connection {
     }
 
     /// Returns the peer's certificate chain, leaf first.
-    pub(crate) fn shown(&self) -> Vec<CertificateDer<'static>> {
+    pub(crate) fn peer_chain(&self) -> Vec<CertificateDer<'static>> {
         super::dial::certificates(&self.inner.quic)
     }
 
     /// Returns the peer's leaf certificate as DER.
     #[cfg(test)]
     pub(crate) fn peer_certificate(&self) -> Vec<u8> {
-        self.shown()[0].to_vec()
+        self.peer_chain()[0].to_vec()
     }
 }
 
@@ -284,4 +285,101 @@ impl From<ConnectionError> for ConnectionLost {
             },
         }
     }
+}
+
+/// Connections by the peer's node ID, then by registration number. Peers without a certificate have
+/// the key `None`.
+type ByNode = HashMap<Option<String>, HashMap<u64, Weak<Inner>>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Registry {
+    live: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    next: u64,
+    by_node: ByNode,
+}
+
+/// Takes the connection out of the registry on drop.
+#[derive(Debug)]
+pub(crate) struct Registration {
+    registry: Arc<Registry>,
+    node: Option<String>,
+    number: u64,
+}
+
+impl Registry {
+    /// Reserves an ID for a connection that is about to be created and inserted.
+    pub(crate) fn reserve(self: &Arc<Self>, node: Option<&str>) -> Registration {
+        let mut state = self.live.lock();
+        state.next += 1;
+        Registration {
+            registry: Arc::clone(self),
+            node: node.map(str::to_owned),
+            number: state.next,
+        }
+    }
+
+    pub(crate) fn insert(&self, registration: &Registration, connection: Weak<Inner>) {
+        self.live
+            .lock()
+            .by_node
+            .entry(registration.node.clone())
+            .or_default()
+            .insert(registration.number, connection);
+    }
+
+    pub(crate) fn count(&self, node: &str) -> usize {
+        let key = Some(node.to_owned());
+        self.live.lock().by_node.get(&key).map_or(0, HashMap::len)
+    }
+
+    pub(crate) fn total(&self) -> usize {
+        self.live.lock().by_node.values().map(HashMap::len).sum()
+    }
+
+    pub(crate) fn of_node(&self, node: &str) -> Vec<Connection> {
+        let key = Some(node.to_owned());
+        let weak: Vec<Weak<Inner>> = self
+            .live
+            .lock()
+            .by_node
+            .get(&key)
+            .map(|connections| connections.values().cloned().collect())
+            .unwrap_or_default();
+        upgrade(weak)
+    }
+
+    pub(crate) fn all(&self) -> Vec<Connection> {
+        let weak: Vec<Weak<Inner>> = self
+            .live
+            .lock()
+            .by_node
+            .values()
+            .flat_map(|connections| connections.values().cloned())
+            .collect();
+        upgrade(weak)
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let mut state = self.registry.live.lock();
+        if let Some(connections) = state.by_node.get_mut(&self.node) {
+            connections.remove(&self.number);
+            if connections.is_empty() {
+                state.by_node.remove(&self.node);
+            }
+        }
+    }
+}
+
+/// Must be called outside the lock, because dropping a connection's last handle takes the lock.
+fn upgrade(weak: Vec<Weak<Inner>>) -> Vec<Connection> {
+    weak.iter()
+        .filter_map(Weak::upgrade)
+        .map(Connection::from_inner)
+        .collect()
 }

@@ -18,7 +18,7 @@ use super::refusal::{RefusalCode, printable};
 use super::router::Access;
 use super::tls;
 use super::verify::{Expect, PeerVerifier, Rejection, Trust};
-use crate::identity::{PeerIdentity, shown_key};
+use crate::identity::{PeerIdentity, leaf_key_digest};
 
 /// A connection could not be established.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -156,11 +156,11 @@ async fn attempt(
             ConnectError::EndpointStopping => DialError::Closed,
             error => unreachable(error.to_string()),
         })?;
-    let explain = |error| explain(error, address, call, verifier.finding());
+    let classify_failure = |error| classify_failure(error, address, call, verifier.rejection());
     let quic = timeout_at(until, handshake)
         .await
-        .map_err(|_| no_answer(address, call))?
-        .map_err(explain)?;
+        .map_err(|_| timeout_error(address, call))?
+        .map_err(classify_failure)?;
     // The peer has responded, so the attempt is not abandoned for the one round trip that is left.
     let until = until.max(Instant::now() + quic.rtt() * 2);
     timeout_at(until, hello::receive(&quic))
@@ -170,7 +170,7 @@ async fn attempt(
             deadline: call.deadline,
         })?
         .map_err(|error| match error {
-            HelloError::Lost(error) => explain(error),
+            HelloError::Lost(error) => classify_failure(error),
             HelloError::Strange { reason } => unreachable(reason),
         })?;
     register(shared, quic, address, call)
@@ -192,7 +192,7 @@ fn register(
     let peer = Peer {
         identity: Some(identity),
         addr: canonical(quic.remote_address()),
-        key: shown_key(&chain),
+        key: leaf_key_digest(&chain),
     };
     let access = match call.expect {
         Expect::Node(_) => Access::Node,
@@ -232,18 +232,18 @@ pub(crate) fn certificates(quic: &quinn::Connection) -> Vec<CertificateDer<'stat
 
 /// Classifies a failed handshake as a local verification failure, a refusal, a TLS alert or a
 /// timeout.
-fn explain(
+fn classify_failure(
     error: ConnectionError,
     address: SocketAddr,
     call: &DialParams,
-    finding: Option<&Rejection>,
+    rejection: Option<&Rejection>,
 ) -> DialError {
     let address_text = address.to_string();
-    if let Some(finding) = finding {
-        return found(finding, address_text, &call.expect);
+    if let Some(rejection) = rejection {
+        return rejection_error(rejection, address_text, &call.expect);
     }
     match error {
-        ConnectionError::TimedOut => no_answer(address, call),
+        ConnectionError::TimedOut => timeout_error(address, call),
         ConnectionError::LocallyClosed => DialError::Closed,
         ConnectionError::ConnectionClosed(close) => {
             let reason = printable(close.to_string().as_bytes());
@@ -269,8 +269,8 @@ fn explain(
     }
 }
 
-fn found(finding: &Rejection, address: String, expect: &Expect) -> DialError {
-    match (finding.clone(), expect) {
+fn rejection_error(rejection: &Rejection, address: String, expect: &Expect) -> DialError {
+    match (rejection.clone(), expect) {
         (Rejection::WrongNode { got }, Expect::Node(expected)) => DialError::WrongNode {
             address,
             expected: expected.clone(),
@@ -315,7 +315,7 @@ fn alert(
     }
 }
 
-fn no_answer(address: SocketAddr, call: &DialParams) -> DialError {
+fn timeout_error(address: SocketAddr, call: &DialParams) -> DialError {
     DialError::Unreachable {
         address: address.to_string(),
         reason: format!(

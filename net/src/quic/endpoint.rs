@@ -18,12 +18,12 @@ use tokio_util::task::TaskTracker;
 use super::accept::accept_loop;
 use super::address::Address;
 use super::connection::Connection;
+use super::connection::Registry;
 use super::credentials::Credentials;
 use super::dial::{DialError, DialParams, dial};
 use super::handshake_limit::SharedLimiter;
 use super::limits::Limits;
 use super::refusal::{Refusal, RefusalCode};
-use super::registry::Registry;
 use super::reset;
 use super::router::{Access, Admission, Router, check_access};
 use super::socket;
@@ -222,7 +222,7 @@ impl Endpoint {
         let mut closed = 0;
         for connection in self.shared().registry.all() {
             let is_node = connection.peer().identity.is_some();
-            if is_node && !identity.trusts_chain(&connection.shown()) {
+            if is_node && !identity.trusts_chain(&connection.peer_chain()) {
                 connection.refuse(&refusal);
                 closed += 1;
             }

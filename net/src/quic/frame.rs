@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_whole_however_they_come_and_none_is_too_large() {
+    fn frames_are_reassembled_and_size_limited() {
         let sent = [&b"one"[..], b"", b"three"];
         let wire: Vec<u8> = sent
             .iter()

@@ -4,7 +4,7 @@ use bytes::BytesMut;
 
 use super::frame;
 
-const MOST: usize = 1 << 20;
+const MAX_FRAME_BYTES: usize = 1 << 20;
 
 /// Decodes frames from a stream that is split into chunks, whose size is the first input byte. For
 /// any chunk size, re-encoding the frames must reproduce the stream.
@@ -14,7 +14,7 @@ pub fn frames(bytes: &[u8]) -> Option<()> {
     let mut read = Vec::new();
     for piece in stream.chunks(usize::from(*pieces).max(1)) {
         buffer.extend_from_slice(piece);
-        while let Some(message) = frame::take(&mut buffer, MOST).ok()? {
+        while let Some(message) = frame::take(&mut buffer, MAX_FRAME_BYTES).ok()? {
             read.extend_from_slice(&frame::header(message.len())?);
             read.extend_from_slice(&message);
         }

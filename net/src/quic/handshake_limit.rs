@@ -25,16 +25,16 @@ pub(crate) enum Verdict {
 pub(crate) enum PermitKind {
     /// A handshake whose source address may be spoofed. It is not counted per address, because a
     /// spoofer could use up another host's quota.
-    Unproven,
-    Proven,
+    Unvalidated,
+    Validated,
     Anonymous,
 }
 
 #[derive(Debug)]
 pub(crate) struct HandshakeLimiter {
     limits: Limits,
-    unproven: usize,
-    proven: Counter,
+    unvalidated: usize,
+    validated: Counter,
     anonymous: Counter,
 }
 
@@ -48,26 +48,28 @@ impl HandshakeLimiter {
     pub(crate) fn new(limits: Limits) -> Self {
         Self {
             limits,
-            unproven: 0,
-            proven: Counter::default(),
+            unvalidated: 0,
+            validated: Counter::default(),
             anonymous: Counter::default(),
         }
     }
 
-    /// Decides whether a handshake from `address` may start. `proven` is true if that source
+    /// Decides whether a handshake from `address` may start. `validated` is true if that source
     /// address has been validated.
-    pub(crate) fn check(&self, address: IpAddr, proven: bool) -> Verdict {
+    pub(crate) fn check(&self, address: IpAddr, validated: bool) -> Verdict {
         let limits = &self.limits;
-        if !proven {
-            return if self.unproven < limits.validate_above {
+        if !validated {
+            return if self.unvalidated < limits.validate_above {
                 Verdict::Admit
             } else {
                 Verdict::Validate
             };
         }
-        let fits =
-            self.proven
-                .has_room(address, limits.max_pending, limits.max_pending_per_address);
+        let fits = self.validated.has_capacity(
+            address,
+            limits.max_pending,
+            limits.max_pending_per_address,
+        );
         if fits {
             Verdict::Admit
         } else {
@@ -76,32 +78,32 @@ impl HandshakeLimiter {
     }
 
     /// Returns whether one more connection without a certificate is allowed.
-    pub(crate) fn has_room_for_anonymous(&self, address: IpAddr) -> bool {
-        self.anonymous.has_room(
+    pub(crate) fn allows_anonymous(&self, address: IpAddr) -> bool {
+        self.anonymous.has_capacity(
             address,
             self.limits.max_anonymous,
             self.limits.max_anonymous_per_address,
         )
     }
 
-    pub(crate) fn enter(&mut self, place: PermitKind, address: IpAddr) {
-        match place {
-            PermitKind::Unproven => self.unproven += 1,
-            PermitKind::Proven => self.proven.add(address),
+    pub(crate) fn enter(&mut self, kind: PermitKind, address: IpAddr) {
+        match kind {
+            PermitKind::Unvalidated => self.unvalidated += 1,
+            PermitKind::Validated => self.validated.add(address),
             PermitKind::Anonymous => self.anonymous.add(address),
         }
     }
 
-    pub(crate) fn leave(&mut self, place: PermitKind, address: IpAddr) {
-        match place {
-            PermitKind::Unproven => self.unproven = self.unproven.saturating_sub(1),
-            PermitKind::Proven => self.proven.remove(address),
+    pub(crate) fn leave(&mut self, kind: PermitKind, address: IpAddr) {
+        match kind {
+            PermitKind::Unvalidated => self.unvalidated = self.unvalidated.saturating_sub(1),
+            PermitKind::Validated => self.validated.remove(address),
             PermitKind::Anonymous => self.anonymous.remove(address),
         }
     }
 
     pub(crate) fn pending(&self) -> usize {
-        self.unproven + self.proven.total
+        self.unvalidated + self.validated.total
     }
 
     pub(crate) fn anonymous(&self) -> usize {
@@ -110,7 +112,7 @@ impl HandshakeLimiter {
 }
 
 impl Counter {
-    fn has_room(&self, address: IpAddr, max: usize, max_per_address: usize) -> bool {
+    fn has_capacity(&self, address: IpAddr, max: usize, max_per_address: usize) -> bool {
         let here = self.by_address.get(&network(address)).copied();
         self.total < max && here.unwrap_or(0) < max_per_address
     }
@@ -151,7 +153,7 @@ pub(crate) struct SharedLimiter(Arc<Mutex<HandshakeLimiter>>);
 #[derive(Debug)]
 pub(crate) struct Permit {
     limiter: SharedLimiter,
-    place: PermitKind,
+    kind: PermitKind,
     address: IpAddr,
 }
 
@@ -165,17 +167,17 @@ impl SharedLimiter {
     }
 
     /// Returns a permit for a handshake, or the action to take instead.
-    pub(crate) fn try_acquire(&self, address: IpAddr, proven: bool) -> Result<Permit, Verdict> {
+    pub(crate) fn try_acquire(&self, address: IpAddr, validated: bool) -> Result<Permit, Verdict> {
         let mut limiter = self.lock();
-        match limiter.check(address, proven) {
+        match limiter.check(address, validated) {
             Verdict::Admit => {
-                let place = if proven {
-                    PermitKind::Proven
+                let kind = if validated {
+                    PermitKind::Validated
                 } else {
-                    PermitKind::Unproven
+                    PermitKind::Unvalidated
                 };
-                limiter.enter(place, address);
-                Ok(self.pass(place, address))
+                limiter.enter(kind, address);
+                Ok(self.new_permit(kind, address))
             }
             verdict => Err(verdict),
         }
@@ -183,16 +185,16 @@ impl SharedLimiter {
 
     pub(crate) fn stay_anonymous(&self, address: IpAddr) -> Option<Permit> {
         let mut limiter = self.lock();
-        limiter.has_room_for_anonymous(address).then(|| {
+        limiter.allows_anonymous(address).then(|| {
             limiter.enter(PermitKind::Anonymous, address);
-            self.pass(PermitKind::Anonymous, address)
+            self.new_permit(PermitKind::Anonymous, address)
         })
     }
 
-    fn pass(&self, place: PermitKind, address: IpAddr) -> Permit {
+    fn new_permit(&self, kind: PermitKind, address: IpAddr) -> Permit {
         Permit {
             limiter: self.clone(),
-            place,
+            kind,
             address,
         }
     }
@@ -200,7 +202,7 @@ impl SharedLimiter {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.limiter.lock().leave(self.place, self.address);
+        self.limiter.lock().leave(self.kind, self.address);
     }
 }
 
@@ -224,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn forged_sources_use_up_nobodys_places() {
+    fn spoofed_sources_do_not_consume_per_address_quota() {
         let limiter = SharedLimiter::new(limits());
         let victim = ip("10.0.0.1");
         let forged = [
@@ -236,15 +238,15 @@ mod tests {
             limiter.try_acquire(victim, false).unwrap_err(),
             Verdict::Validate
         );
-        let proven = limiter.try_acquire(victim, true).unwrap();
+        let validated = limiter.try_acquire(victim, true).unwrap();
         assert_eq!(limiter.lock().pending(), 3);
-        drop((forged, proven));
+        drop((forged, validated));
         assert_eq!(limiter.lock().pending(), 0);
         assert!(limiter.try_acquire(victim, false).is_ok());
     }
 
     #[test]
-    fn one_address_cannot_take_all_places_and_all_cannot_take_more_than_there_are() {
+    fn per_address_and_total_limits_are_enforced() {
         let limiter = SharedLimiter::new(limits());
         let one = ip("10.0.0.1");
         let two = ip("10.0.0.2");
@@ -258,7 +260,7 @@ mod tests {
             Verdict::Refuse
         );
         drop((held, last));
-        assert!(limiter.lock().proven.by_address.is_empty());
+        assert!(limiter.lock().validated.by_address.is_empty());
     }
 
     #[test]

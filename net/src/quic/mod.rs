@@ -24,7 +24,6 @@ mod limits;
 mod path;
 mod pool;
 mod refusal;
-mod registry;
 mod reset;
 mod router;
 mod rpc;

@@ -147,7 +147,7 @@ impl Pool {
             return match outcome {
                 Ok(Ok(outcome)) => outcome.clone().unwrap_or(Err(DialError::Closed)),
                 Ok(Err(_)) => Err(DialError::Closed),
-                Err(_) => Err(self.shared.not_in_time(node_id, deadline)),
+                Err(_) => Err(self.shared.timeout_error(node_id, deadline)),
             };
         }
     }
@@ -166,11 +166,18 @@ impl Pool {
         let mut tries = 0;
         loop {
             let connection = self
-                .get(node_id, alpn, left(until))
+                .get(node_id, alpn, time_until(until))
                 .await
                 .map_err(CallError::NoConnection)?;
             tries += 1;
-            match rpc::call(&connection, request.clone(), left(until), max_response).await {
+            match rpc::call(
+                &connection,
+                request.clone(),
+                time_until(until),
+                max_response,
+            )
+            .await
+            {
                 Err(CallError::NotSent(_)) if tries == 1 => {}
                 Err(CallError::Timeout { .. }) => {
                     return Err(CallError::Timeout { within: deadline });
@@ -193,7 +200,7 @@ impl PoolShared {
             return Ok(step);
         }
         let (announce, dialling) = watch::channel(None);
-        let pause = slot.next_pause(&self.options);
+        let pause = slot.next_backoff(&self.options);
         *slot = Slot::Dialling(dialling.clone());
         let task = dial_for_all(
             Arc::downgrade(self),
@@ -231,7 +238,7 @@ impl PoolShared {
         node.slots.insert(target.alpn, slot);
     }
 
-    fn not_in_time(&self, node_id: &str, deadline: Duration) -> DialError {
+    fn timeout_error(&self, node_id: &str, deadline: Duration) -> DialError {
         let address = self
             .nodes
             .lock()
@@ -267,7 +274,7 @@ impl Slot {
     }
 
     /// Returns the backoff to use if the dial that starts now fails.
-    fn next_pause(&self, options: &PoolOptions) -> Duration {
+    fn next_backoff(&self, options: &PoolOptions) -> Duration {
         match self {
             Self::Failed { pause, .. } => (*pause * 2).min(options.max_backoff),
             _ => options.min_backoff,
@@ -301,7 +308,7 @@ async fn dial_for_all(
     announce.send_replace(Some(outcome));
 }
 
-fn left(until: Instant) -> Duration {
+fn time_until(until: Instant) -> Duration {
     until.saturating_duration_since(Instant::now())
 }
 

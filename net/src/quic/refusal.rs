@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_survives_the_wire() {
+    fn every_code_round_trips() {
         for number in 0..20 {
             let code = RefusalCode::from_number(number);
             assert_eq!(code.number().into_inner(), number);

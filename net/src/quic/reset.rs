@@ -29,7 +29,7 @@ const MIN_RESET_INTERVAL: Duration = Duration::from_millis(1);
 pub(crate) fn endpoint_config(credentials: Credentials) -> EndpointConfig {
     let mut config = EndpointConfig::new(Arc::new(ResetKey {
         credentials,
-        nameless: rand::random(),
+        fallback_secret: rand::random(),
     }));
     config
         .cid_generator(|| Box::new(RandomIds))
@@ -51,13 +51,13 @@ struct ResetKey {
     /// Read on each use, because a joining node has no key when its socket is bound.
     credentials: Credentials,
     /// The secret used until the node has a key.
-    nameless: [u8; 32],
+    fallback_secret: [u8; 32],
 }
 
 impl ResetKey {
     fn tag(&self, data: &[u8]) -> [u8; 32] {
         let identity = self.credentials.identity();
-        let secret = identity.map_or(self.nameless, |identity| derive(identity.key()));
+        let secret = identity.map_or(self.fallback_secret, |identity| derive(identity.key()));
         Sha256::new()
             .chain_update(secret)
             .chain_update(data)

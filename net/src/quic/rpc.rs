@@ -88,14 +88,14 @@ where
     F: Future<Output = Bytes> + Send + 'static,
 {
     let handler = Arc::new(handler);
-    let places = Arc::new(Semaphore::new(limit_concurrent.max(1)));
+    let permits = Arc::new(Semaphore::new(limit_concurrent.max(1)));
     let mut running = JoinSet::new();
     loop {
-        let place = tokio::select! {
-            place = Arc::clone(&places).acquire_owned() => place,
+        let permit = tokio::select! {
+            permit = Arc::clone(&permits).acquire_owned() => permit,
             lost = connection.closed() => return lost,
         };
-        let place = place.expect("the semaphore is never closed");
+        let permit = permit.expect("the semaphore is never closed");
         while running.try_join_next().is_some() {}
         let (send, receive) = match connection.accept_bi().await {
             Ok(stream) => stream,
@@ -104,8 +104,8 @@ where
         let handler = Arc::clone(&handler);
         let peer = Arc::clone(connection.peer());
         running.spawn(async move {
-            answer(send, receive, max_request, |request| handler(peer, request)).await;
-            drop(place);
+            handle_call(send, receive, max_request, |request| handler(peer, request)).await;
+            drop(permit);
         });
     }
 }
@@ -139,7 +139,7 @@ async fn ask(
         })
 }
 
-async fn answer<F>(
+async fn handle_call<F>(
     mut send: SendStream,
     mut receive: RecvStream,
     max_request: usize,

@@ -47,7 +47,7 @@ pub(crate) struct PeerVerifier {
     expect: Expect,
     /// `None` only with [`Expect::ManagerUnder`].
     trust: Option<Trust>,
-    finding: OnceLock<Rejection>,
+    rejection: OnceLock<Rejection>,
 }
 
 impl Expect {
@@ -65,12 +65,12 @@ impl PeerVerifier {
         Arc::new(Self {
             expect,
             trust,
-            finding: OnceLock::new(),
+            rejection: OnceLock::new(),
         })
     }
 
-    pub(crate) fn finding(&self) -> Option<&Rejection> {
-        self.finding.get()
+    pub(crate) fn rejection(&self) -> Option<&Rejection> {
+        self.rejection.get()
     }
 
     fn check(
@@ -131,9 +131,9 @@ impl ServerCertVerifier for PeerVerifier {
         // directly.
         self.check(end_entity, intermediates, now)
             .map(|()| ServerCertVerified::assertion())
-            .map_err(|finding| {
-                let alert = finding.alert();
-                self.finding.get_or_init(|| finding);
+            .map_err(|rejection| {
+                let alert = rejection.alert();
+                self.rejection.get_or_init(|| rejection);
                 alert
             })
     }

@@ -124,8 +124,8 @@ impl TlsAcceptor {
         } else {
             &[&TLS13]
         };
-        let fitting = HandshakeResolver {
-            reception: self.clone(),
+        let resolver = HandshakeResolver {
+            acceptor: self.clone(),
             dialled: stream.local_addr()?.ip().to_canonical(),
             names: options.names,
         };
@@ -133,17 +133,17 @@ impl TlsAcceptor {
             .with_protocol_versions(versions)
             .map_err(io::Error::other)?
             .with_client_cert_verifier(self.verifier.clone())
-            .with_cert_resolver(Arc::new(fitting));
+            .with_cert_resolver(Arc::new(resolver));
         // A resumed session would skip certificate verification.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         let stream = tokio_rustls::TlsAcceptor::from(Arc::new(config))
             .accept(stream)
             .await?;
-        let shown = stream.get_ref().1.peer_certificates();
-        let shown = shown.and_then(<[_]>::first).map(fingerprint);
+        let presented = stream.get_ref().1.peer_certificates();
+        let presented = presented.and_then(<[_]>::first).map(fingerprint);
         Ok(AcceptedClient {
-            fingerprint: shown,
+            fingerprint: presented,
             stream: stream.into(),
         })
     }
@@ -166,7 +166,7 @@ impl TlsAcceptor {
 /// The certificate resolver for one handshake.
 #[derive(Debug)]
 struct HandshakeResolver {
-    reception: Arc<TlsAcceptor>,
+    acceptor: Arc<TlsAcceptor>,
     dialled: IpAddr,
     names: Vec<String>,
 }
@@ -176,7 +176,7 @@ impl ResolvesServerCert for HandshakeResolver {
         let mut names: BTreeSet<String> = self.names.iter().cloned().collect();
         names.insert(self.dialled.to_string());
         names.extend(hello.server_name().map(str::to_owned));
-        let made = self.reception.certify(names);
+        let made = self.acceptor.certify(names);
         made.inspect_err(|error| tracing::warn!(error, "cannot issue a server certificate"))
             .ok()
             .map(Arc::new)

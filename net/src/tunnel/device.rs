@@ -74,8 +74,8 @@ pub(super) async fn create_kernel_device() -> Result<(), NetlinkError> {
         }
         handle.link().del(link.header.index).execute().await?;
     }
-    let made = handle.link().add(LinkWireguard::new(DEVICE).build());
-    Ok(made.execute().await?)
+    let created = handle.link().add(LinkWireguard::new(DEVICE).build());
+    Ok(created.execute().await?)
 }
 
 /// Removes the device if it is a kernel WireGuard device. A TUN device disappears with its process.

@@ -41,7 +41,7 @@ static PEERS: LazyLock<Peers> = LazyLock::new(|| {
 pub fn tunnel_message(bytes: &[u8]) -> Option<()> {
     let from = SocketAddr::from(([192, 0, 2, 2], 2378));
     let mut buffer = vec![0; bytes.len().max(MAX_CONTROL_BYTES)];
-    let Demuxed::For(_, pair) = PEERS.sort(bytes, from.ip(), &mut buffer) else {
+    let Demuxed::For(_, pair) = PEERS.demux(bytes, from.ip(), &mut buffer) else {
         return None;
     };
     let received = pair.open(bytes, from, &mut buffer, |_| {});

@@ -124,7 +124,7 @@ impl GsoPacket {
             self.bytes.extend_from_slice(packet);
             self.coalescing = coalescing;
             self.payload = payload.len();
-        } else if coalescing == self.coalescing && self.follows(packet) {
+        } else if coalescing == self.coalescing && self.continues_flow(packet) {
             self.bytes.extend_from_slice(payload);
         } else {
             return false;
@@ -142,7 +142,7 @@ impl GsoPacket {
 
     /// Returns whether `packet`, which is coalesced in the same way as the first, continues its
     /// flow and is no longer.
-    fn follows(&self, packet: &[u8]) -> bool {
+    fn continues_flow(&self, packet: &[u8]) -> bool {
         let first = &self.bytes[self.offload.header_len()..];
         let length = packet.len() - self.coalescing.headers();
         let same = |at: Range<usize>| first[at.clone()] == packet[at];
@@ -171,7 +171,7 @@ impl GsoPacket {
     /// Finishes the batch and returns the bytes to write to the device.
     pub(super) fn finish(&mut self) -> &[u8] {
         if self.packets > 1 {
-            self.seal();
+            self.finalize_headers();
         }
         self.packets = 0;
         &self.bytes
@@ -184,7 +184,7 @@ impl GsoPacket {
         }
     }
 
-    fn seal(&mut self) {
+    fn finalize_headers(&mut self) {
         let (prefix, packet) = self.bytes.split_at_mut(self.offload.header_len());
         let mut header = VirtioHeader {
             flags: NEEDS_CHECKSUM,
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_packets_of_a_flow_go_together_and_a_shorter_one_ends_them() {
+    fn equal_sized_packets_coalesce_until_a_shorter_one() {
         let mut gso_packet = GsoPacket::new(Offload::Udp);
         assert!(gso_packet.push(&packet(1, &[1; 100])));
         assert!(gso_packet.push(&packet(1, &[2; 100])));
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn one_packet_stays_what_it_was() {
+    fn single_packet_is_unchanged() {
         let mut gso_packet = GsoPacket::new(Offload::Udp);
         let alone = packet(1, &[7; 9]);
         assert!(gso_packet.push(&alone));
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_train_is_no_longer_than_a_packet_may_be() {
+    fn coalesced_packet_respects_the_size_limit() {
         let mut gso_packet = GsoPacket::new(Offload::Udp);
         let long = packet(1, &[1; 8900]);
         let taken = (0..20).take_while(|_| gso_packet.push(&long)).count();

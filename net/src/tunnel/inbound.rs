@@ -35,7 +35,7 @@ impl<'a> Inbound<'a> {
     }
 
     /// Processes waiting messages and returns their number.
-    pub(super) fn turn(&mut self) -> usize {
+    pub(super) fn process_batch(&mut self) -> usize {
         let socket = &self.shared.socket;
         let mut slices = self.buffers.each_mut().map(|it| IoSliceMut::new(it));
         let udp = UdpSockRef::from(&socket.udp);
@@ -65,17 +65,17 @@ struct Receiver<'a> {
 impl Receiver<'_> {
     fn receive(&mut self, peers: &Peers, message: &[u8], from: SocketAddr) {
         let socket = &self.shared.socket;
-        let (peer, pair) = match peers.sort(message, from.ip(), &mut self.plain) {
+        let (peer, pair) = match peers.demux(message, from.ip(), &mut self.plain) {
             Demuxed::For(peer, pair) => (peer, pair),
             Demuxed::Answer(length) => return socket.send(from, &self.plain[..length], None),
-            Demuxed::Nobody => return,
+            Demuxed::Unknown => return,
         };
         let answer = |answer: &[u8]| socket.send(from, answer, None);
         match pair.open(message, from, &mut self.plain, answer) {
             Received::Packet(length) => {
                 peer.record_source(from);
                 if source(&self.plain[..length]) == Some(peer.address) {
-                    self.pass_on(length);
+                    self.deliver(length);
                 }
             }
             Received::Control => peer.record_source(from),
@@ -83,7 +83,7 @@ impl Receiver<'_> {
         }
     }
 
-    fn pass_on(&mut self, length: usize) {
+    fn deliver(&mut self, length: usize) {
         let received = &self.shared.received_bytes;
         received.fetch_add(length as u64, Relaxed);
         if !self.gso_packet.push(&self.plain[..length]) {

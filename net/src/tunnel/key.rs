@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_the_same_after_being_written_and_read() {
+    fn keys_round_trip() {
         let key = PrivateKey::generate();
         let text = String::from(key.clone());
         assert_eq!(text.parse::<PrivateKey>().unwrap(), key);
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_secret_half_is_never_shown() {
+    fn debug_redacts_the_private_key() {
         let key = PrivateKey::generate();
         let shown = format!("{key:?}");
         assert!(!shown.contains(&String::from(key)));

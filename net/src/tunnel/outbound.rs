@@ -32,7 +32,7 @@ impl<'a> Outbound<'a> {
     }
 
     /// Sends waiting packets and returns their number, or `None` if the device has been deleted.
-    pub(super) fn turn(&mut self) -> Option<usize> {
+    pub(super) fn process_batch(&mut self) -> Option<usize> {
         let peers = self.shared.peers.load();
         let mut packets = 0;
         while packets < PACKETS_PER_TURN {

@@ -41,7 +41,7 @@ pub(super) struct Pair {
 
 impl Pair {
     pub(super) fn new(id: PairId, index: u32) -> Self {
-        let session = Mutex::new(fresh(&id, index));
+        let session = Mutex::new(new_session(&id, index));
         Self { id, index, session }
     }
 
@@ -88,7 +88,7 @@ impl Pair {
 
     /// Starts a handshake, even if one is in progress. Returns the number of bytes in `buffer` to
     /// send.
-    pub(super) fn greet(&self, buffer: &mut [u8]) -> usize {
+    pub(super) fn initiate_handshake(&self, buffer: &mut [u8]) -> usize {
         match self
             .session
             .lock()
@@ -107,7 +107,7 @@ impl Pair {
             TunnResult::WriteToNetwork(message) => message.len(),
             TunnResult::Err(WireGuardError::ConnectionExpired) => {
                 // The peer has not responded for a long time. The next packet starts a new session.
-                *session = fresh(&self.id, self.index);
+                *session = new_session(&self.id, self.index);
                 0
             }
             _ => 0,
@@ -115,7 +115,7 @@ impl Pair {
     }
 }
 
-fn fresh(id: &PairId, index: u32) -> Tunn {
+fn new_session(id: &PairId, index: u32) -> Tunn {
     Tunn::new(id.ours.secret(), id.theirs.point(), None, None, index, None)
 }
 

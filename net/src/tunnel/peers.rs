@@ -56,7 +56,7 @@ pub(super) enum Demuxed<'a> {
     For(&'a Peer, &'a Pair),
     /// The sender must validate its address first. The buffer holds a cookie reply of this length.
     Answer(usize),
-    Nobody,
+    Unknown,
 }
 
 impl Peers {
@@ -81,7 +81,7 @@ impl Peers {
                 };
                 pairs.push(match known.get(&id) {
                     Some(pair) => Arc::clone(pair),
-                    None => Arc::new(Pair::new(id, peers.draw_index(before))),
+                    None => Arc::new(Pair::new(id, peers.allocate_index(before))),
                 });
             }
             let previous = before.by_address.get(&wanted.address);
@@ -110,7 +110,7 @@ impl Peers {
 
     /// Returns an index that neither this table nor `before` uses, so that messages for an old
     /// `Pair` cannot reach a new one.
-    fn draw_index(&mut self, before: &Self) -> u32 {
+    fn allocate_index(&mut self, before: &Self) -> u32 {
         loop {
             self.next_index = (self.next_index + 1) % INDEXES;
             let index = self.next_index;
@@ -134,48 +134,48 @@ impl Peers {
     }
 
     /// Resets the handshake rate limiter. Call it once a second.
-    pub(super) fn renew_limits(&self) {
+    pub(super) fn reset_rate_limiters(&self) {
         if let Some(ours) = &self.ours {
             ours.limiter.reset_count();
         }
     }
 
     /// Finds the session for `message`. `buffer` must be at least [`MAX_CONTROL_BYTES`] bytes long.
-    pub(super) fn sort(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Demuxed<'_> {
+    pub(super) fn demux(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Demuxed<'_> {
         let index = match Tunn::parse_incoming_packet(message) {
-            Ok(Packet::HandshakeInit(_)) => return self.sort_first(message, from, buffer),
+            Ok(Packet::HandshakeInit(_)) => return self.demux_initiation(message, from, buffer),
             Ok(Packet::HandshakeResponse(it)) => it.receiver_idx,
             Ok(Packet::PacketCookieReply(it)) => it.receiver_idx,
             Ok(Packet::PacketData(it)) => it.receiver_idx,
-            Err(_) => return Demuxed::Nobody,
+            Err(_) => return Demuxed::Unknown,
         };
         match self.by_index.get(&(index >> INDEX_SHIFT)) {
             Some((peer, pair)) => Demuxed::For(peer, pair),
-            None => Demuxed::Nobody,
+            None => Demuxed::Unknown,
         }
     }
 
     /// Finds the session for a handshake initiation. That message has no receiver index, but
     /// contains the sender's public key, encrypted for this host's key.
-    fn sort_first(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Demuxed<'_> {
+    fn demux_initiation(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Demuxed<'_> {
         debug_assert!(buffer.len() >= MAX_CONTROL_BYTES);
         let Some(ours) = &self.ours else {
-            return Demuxed::Nobody;
+            return Demuxed::Unknown;
         };
         let first = match ours.limiter.verify_packet(Some(from), message, buffer) {
             Ok(Packet::HandshakeInit(first)) => first,
             Err(TunnResult::WriteToNetwork(answer)) => return Demuxed::Answer(answer.len()),
-            _ => return Demuxed::Nobody,
+            _ => return Demuxed::Unknown,
         };
         let parsed = parse_handshake_anon(&ours.key.secret(), &ours.public.point(), &first);
         let Ok(sender) = parsed else {
-            return Demuxed::Nobody;
+            return Demuxed::Unknown;
         };
         let theirs = PublicKey::from_bytes(sender.peer_static_public);
         let mut pairs = self.by_index.values();
         match pairs.find(|(_, pair)| pair.id.theirs == theirs) {
             Some((peer, pair)) => Demuxed::For(peer, pair),
-            None => Demuxed::Nobody,
+            None => Demuxed::Unknown,
         }
     }
 }

@@ -106,11 +106,11 @@ pub(super) fn run(shared: &Shared) {
             shared.poll_or_wait(&sources, &mut polling)
         };
         let received = match event {
-            Event::First => inbound.turn(),
+            Event::First => inbound.process_batch(),
             Event::Second | Event::Timeout => 0,
             Event::Stop => return,
         };
-        let Some(sent) = outbound.turn() else {
+        let Some(sent) = outbound.process_batch() else {
             return;
         };
         // Polling yields the CPU, which would only delay a backlog.
@@ -128,13 +128,14 @@ fn run_in_parallel(shared: &Shared, inbound: &mut Inbound<'_>, outbound: &mut Ou
         left.is_some() && shared.wait(&[source], left) == Event::First
     };
     thread::scope(|scope| {
-        let send = || while is_readable(shared.device.as_fd()) && outbound.turn().is_some() {};
+        let send =
+            || while is_readable(shared.device.as_fd()) && outbound.process_batch().is_some() {};
         let second = thread::Builder::new().name("tunnel-out".to_owned());
         if let Err(error) = second.spawn_scoped(scope, send) {
             return tracing::debug!(%error, "cannot start a second tunnel thread");
         }
         while is_readable(shared.socket.udp.as_fd()) {
-            inbound.turn();
+            inbound.process_batch();
         }
     });
 }

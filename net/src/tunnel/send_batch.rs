@@ -45,7 +45,7 @@ impl Socket {
         let mut sent = send();
         if let Err(error) = &sent
             && error.kind() == io::ErrorKind::WouldBlock
-            && self.has_room()
+            && self.wait_writable()
         {
             sent = send();
         }
@@ -54,7 +54,7 @@ impl Socket {
         }
     }
 
-    fn has_room(&self) -> bool {
+    fn wait_writable(&self) -> bool {
         let mut wait = [PollFd::new(&self.udp, PollFlags::OUT)];
         let time_limit = SEND_TIMEOUT.try_into().ok();
         poll(&mut wait, time_limit.as_ref()).is_ok_and(|ready| ready > 0)

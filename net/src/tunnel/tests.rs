@@ -8,14 +8,14 @@ use super::pair::Received;
 use super::peers::{Demuxed, Peers};
 use super::{DesiredTunnel, PrivateKey, PublicKey, TunnelPeer};
 
-struct End {
+struct TestHost {
     address: Ipv4Addr,
     endpoint: SocketAddrV4,
     keys: Vec<PrivateKey>,
     peers: Peers,
 }
 
-impl End {
+impl TestHost {
     fn new(number: u8) -> Self {
         Self {
             address: Ipv4Addr::new(240, 83, 0, number),
@@ -29,7 +29,7 @@ impl End {
         self.keys.iter().map(PrivateKey::public).collect()
     }
 
-    fn learn(&mut self, other: (Ipv4Addr, SocketAddrV4, Vec<PublicKey>)) {
+    fn set_peer(&mut self, other: (Ipv4Addr, SocketAddrV4, Vec<PublicKey>)) {
         let (address, endpoint, keys) = other;
         let desired = DesiredTunnel {
             address: self.address,
@@ -47,7 +47,7 @@ impl End {
         self.peers = Peers::new(&desired, &self.peers);
     }
 
-    fn card(&self) -> (Ipv4Addr, SocketAddrV4, Vec<PublicKey>) {
+    fn peer_info(&self) -> (Ipv4Addr, SocketAddrV4, Vec<PublicKey>) {
         (self.address, self.endpoint, self.public())
     }
 
@@ -65,7 +65,7 @@ impl End {
     fn open(&self, message: &[u8], from: &Self) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
         let from = SocketAddr::V4(from.endpoint);
         let mut buffer = vec![0; 2048];
-        let Demuxed::For(_, pair) = self.peers.sort(message, from.ip(), &mut buffer) else {
+        let Demuxed::For(_, pair) = self.peers.demux(message, from.ip(), &mut buffer) else {
             return Default::default();
         };
         let mut answers = Vec::new();
@@ -78,7 +78,7 @@ impl End {
     }
 }
 
-fn packet(from: &End, to: &End, text: &str) -> Vec<u8> {
+fn packet(from: &TestHost, to: &TestHost, text: &str) -> Vec<u8> {
     let length = u16::try_from(20 + text.len()).unwrap();
     let mut packet = vec![0x45, 0];
     packet.extend(length.to_be_bytes());
@@ -90,7 +90,7 @@ fn packet(from: &End, to: &End, text: &str) -> Vec<u8> {
 }
 
 /// Exchanges messages until there are no more, and returns the packets that arrived at `b`.
-fn carry(a: &End, b: &End, first: Vec<u8>) -> Vec<Vec<u8>> {
+fn exchange(a: &TestHost, b: &TestHost, first: Vec<u8>) -> Vec<Vec<u8>> {
     let mut to_b = vec![first];
     let mut arrived = Vec::new();
     for _ in 0..8 {
@@ -107,31 +107,31 @@ fn carry(a: &End, b: &End, first: Vec<u8>) -> Vec<Vec<u8>> {
     arrived
 }
 
-fn introduced() -> (End, End) {
-    let mut a = End::new(1);
-    let mut b = End::new(2);
-    a.learn(b.card());
-    b.learn(a.card());
+fn configured_pair() -> (TestHost, TestHost) {
+    let mut a = TestHost::new(1);
+    let mut b = TestHost::new(2);
+    a.set_peer(b.peer_info());
+    b.set_peer(a.peer_info());
     (a, b)
 }
 
 #[test]
-fn a_packet_that_comes_before_a_session_waits_for_it() {
-    let (a, b) = introduced();
+fn packet_is_queued_until_the_handshake_completes() {
+    let (a, b) = configured_pair();
     let sent = packet(&a, &b, "the canary");
     let first = a.seal(&b, &sent);
-    assert_eq!(carry(&a, &b, first), from_ref(&sent));
+    assert_eq!(exchange(&a, &b, first), from_ref(&sent));
     let next = a.seal(&b, &sent);
     assert!(!next.windows(6).any(|it| it == b"canary"), "it is readable");
-    assert_eq!(carry(&a, &b, next), [sent]);
+    assert_eq!(exchange(&a, &b, next), [sent]);
 }
 
 #[test]
 fn corrupt_replayed_or_foreign_packets_are_rejected() {
-    let (a, b) = introduced();
+    let (a, b) = configured_pair();
     let sent = packet(&a, &b, "x");
     let first = a.seal(&b, &sent);
-    carry(&a, &b, first);
+    exchange(&a, &b, first);
     let message = a.seal(&b, &sent);
     for at in 0..message.len() {
         let mut damaged = message.clone();
@@ -142,34 +142,34 @@ fn corrupt_replayed_or_foreign_packets_are_rejected() {
     assert_eq!(b.open(&message, &a).0, from_ref(&sent));
     assert!(b.open(&message, &a).0.is_empty(), "a second time");
 
-    let mut stranger = End::new(3);
-    stranger.learn(b.card());
+    let mut stranger = TestHost::new(3);
+    stranger.set_peer(b.peer_info());
     let first = stranger.seal(&b, &sent);
     let (packets, answers) = b.open(&first, &stranger);
     assert!(packets.is_empty() && answers.is_empty());
 }
 
 #[test]
-fn a_new_key_is_used_when_the_old_one_is_given_up_and_nothing_waits_but_for_a_handshake() {
-    let (mut a, mut b) = introduced();
+fn key_rotation_switches_when_the_old_key_is_removed() {
+    let (mut a, mut b) = configured_pair();
     let sent = packet(&a, &b, "x");
     let first = a.seal(&b, &sent);
-    carry(&a, &b, first);
+    exchange(&a, &b, first);
 
     // Peers must learn the new key first, so the old one stays in use.
     a.keys.insert(0, PrivateKey::generate());
-    a.learn(b.card());
+    a.set_peer(b.peer_info());
     let message = a.seal(&b, &sent);
-    assert_eq!(carry(&a, &b, message), from_ref(&sent));
-    b.learn(a.card());
+    assert_eq!(exchange(&a, &b, message), from_ref(&sent));
+    b.set_peer(a.peer_info());
     let message = b.seal(&a, &packet(&b, &a, "y"));
-    assert_eq!(carry(&b, &a, message), [packet(&b, &a, "y")]);
+    assert_eq!(exchange(&b, &a, message), [packet(&b, &a, "y")]);
 
     // The old key is retired before `b` learns of that.
     a.keys.truncate(1);
-    a.learn(b.card());
+    a.set_peer(b.peer_info());
     let message = a.seal(&b, &sent);
-    assert_eq!(carry(&a, &b, message), from_ref(&sent));
+    assert_eq!(exchange(&a, &b, message), from_ref(&sent));
     let used = b.peers.at(a.address).unwrap().pair().unwrap();
     assert_eq!(
         used.id.theirs,
@@ -177,35 +177,35 @@ fn a_new_key_is_used_when_the_old_one_is_given_up_and_nothing_waits_but_for_a_ha
         "the new key is not used"
     );
     let message = b.seal(&a, &packet(&b, &a, "y"));
-    assert_eq!(carry(&b, &a, message), [packet(&b, &a, "y")]);
+    assert_eq!(exchange(&b, &a, message), [packet(&b, &a, "y")]);
 
     // Nothing changes when `b` learns of it.
-    b.learn(a.card());
+    b.set_peer(a.peer_info());
     let message = a.seal(&b, &sent);
-    assert_eq!(carry(&a, &b, message), [sent]);
+    assert_eq!(exchange(&a, &b, message), [sent]);
 }
 
 #[test]
-fn a_flood_of_first_messages_is_answered_by_a_demand_for_proof() {
-    let (a, b) = introduced();
+fn handshake_flood_gets_cookie_replies() {
+    let (a, b) = configured_pair();
     let mut buffer = vec![0; 256];
     let pair = a.peers.at(b.address).unwrap().pair().unwrap().clone();
     let mut proofs = 0;
     for _ in 0..2000 {
-        let length = pair.greet(&mut buffer);
+        let length = pair.initiate_handshake(&mut buffer);
         let mut answer = vec![0; 256];
         let from = SocketAddr::V4(a.endpoint).ip();
-        let sorted = b.peers.sort(&buffer[..length], from, &mut answer);
+        let sorted = b.peers.demux(&buffer[..length], from, &mut answer);
         proofs += usize::from(matches!(sorted, Demuxed::Answer(_)));
     }
     assert!(proofs > 1000, "{proofs}");
     // The limit is per second, and the current second may not be over.
     let until = Instant::now() + Duration::from_secs(30);
     loop {
-        b.peers.renew_limits();
-        let length = pair.greet(&mut buffer);
+        b.peers.reset_rate_limiters();
+        let length = pair.initiate_handshake(&mut buffer);
         let from = SocketAddr::V4(a.endpoint).ip();
-        let sorted = b.peers.sort(&buffer[..length], from, &mut [0; 256]);
+        let sorted = b.peers.demux(&buffer[..length], from, &mut [0; 256]);
         if matches!(sorted, Demuxed::For(..)) {
             return;
         }

@@ -87,7 +87,7 @@ impl Tunnel {
         });
         let tunnel = Self {
             thread: Some(thread.map_err(TunnelError::Threads)?),
-            _timer: AbortOnDropHandle::new(tokio::spawn(exit_on_panic(keep_time(Arc::clone(
+            _timer: AbortOnDropHandle::new(tokio::spawn(exit_on_panic(run_timers(Arc::clone(
                 &shared,
             ))))),
             shared,
@@ -131,7 +131,7 @@ impl Tunnel {
         // session with this host's previous process.
         for (peer, pair) in peers.pairs().filter(|(_, pair)| !before.has(pair)) {
             let mut buffer = [0; MAX_CONTROL_BYTES];
-            let length = pair.greet(&mut buffer);
+            let length = pair.initiate_handshake(&mut buffer);
             let socket = &self.shared.socket;
             socket.send(peer.endpoint(), &buffer[..length], None);
         }
@@ -164,7 +164,7 @@ fn open(port: u16) -> io::Result<Socket> {
     Socket::new(udp)
 }
 
-async fn keep_time(shared: Arc<Shared>) {
+async fn run_timers(shared: Arc<Shared>) {
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut count = 0u64;
@@ -180,7 +180,7 @@ async fn keep_time(shared: Arc<Shared>) {
         }
         count += 1;
         if count.is_multiple_of(4) {
-            peers.renew_limits();
+            peers.reset_rate_limiters();
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use net::balance::{DesiredPort, DesiredVip};
 
-use crate::containers::{assert_unreachable, hear};
+use crate::containers::{assert_unreachable, read_response};
 use crate::lab::{WAIT_LIMIT, exec, inside, ip};
 use crate::site::{CLIENT, Site};
 
@@ -23,9 +23,9 @@ fn at(ip: impl Into<IpAddr>, port: DesiredPort) -> DesiredPort {
 /// keep a released socket open.
 fn apply_again(site: &mut Site, vips: &[DesiredVip], port: &DesiredPort) {
     for host in 0..3 {
-        let want = site.want(host, vips, from_ref(port));
+        let desired = site.desired(host, vips, from_ref(port));
         let start = Instant::now();
-        while !site.lab.hosts[host].try_apply(want.clone()).is_empty() {
+        while !site.lab.hosts[host].try_apply(desired.clone()).is_empty() {
             assert!(start.elapsed() < WAIT_LIMIT, "the port is still in use");
         }
     }
@@ -37,7 +37,7 @@ fn two_services_share_a_port_at_different_addresses() {
     let _servers = site.serve();
     let [one, two, three] = [0, 1, 2].map(|host| {
         let host = &site.lab.hosts[host];
-        (host.address, host.address6, host.space.clone())
+        (host.address, host.address6, host.netns.clone())
     });
     let outside = site.lab.outside();
     let container = site.containers[0].clone();
@@ -48,21 +48,21 @@ fn two_services_share_a_port_at_different_addresses() {
         at(Ipv6Addr::UNSPECIFIED, site.port(81, &[12])),
     ];
     site.apply(&[site.vip(&[12, 21])], &ports);
-    assert_eq!(hear(&outside, one.0, 80), format!("b {CLIENT}"));
-    assert_eq!(hear(&outside, two.0, 80), format!("c {CLIENT}"));
-    assert_eq!(hear(&outside, two.1, 80), format!("c {CLIENT6}"));
-    assert_eq!(hear(&container, one.0, 80), "b 10.0.1.11");
-    assert_eq!(hear(&one.2, one.0, 80), format!("b {}", one.0));
-    for (space, to) in [
+    assert_eq!(read_response(&outside, one.0, 80), format!("b {CLIENT}"));
+    assert_eq!(read_response(&outside, two.0, 80), format!("c {CLIENT}"));
+    assert_eq!(read_response(&outside, two.1, 80), format!("c {CLIENT6}"));
+    assert_eq!(read_response(&container, one.0, 80), "b 10.0.1.11");
+    assert_eq!(read_response(&one.2, one.0, 80), format!("b {}", one.0));
+    for (netns, to) in [
         (&outside, IpAddr::from(one.1)),
         (&outside, three.0.into()),
         (&one.2, Ipv4Addr::LOCALHOST.into()),
         (&one.2, Ipv6Addr::LOCALHOST.into()),
     ] {
-        assert_unreachable(space, to, 80);
+        assert_unreachable(netns, to, 80);
     }
     // Bound to all addresses of one family.
-    assert_eq!(hear(&outside, three.1, 81), format!("b {CLIENT6}"));
+    assert_eq!(read_response(&outside, three.1, 81), format!("b {CLIENT6}"));
     assert_unreachable(&outside, three.0, 81);
     // On other addresses, the port is free for the host.
     let _own = inside(&one.2, || TcpListener::bind((Ipv4Addr::LOCALHOST, 80))).unwrap();
@@ -77,15 +77,15 @@ fn an_address_that_moves_to_another_host_takes_its_port_along() {
     site.apply(&[site.vip(&[12])], &ports);
     let outside = site.lab.outside();
     for host in &site.lab.hosts {
-        ip(&host.space, &format!("addr add {floating}/32 dev eth0"));
+        ip(&host.netns, &format!("addr add {floating}/32 dev eth0"));
         ip(&outside, "neigh flush dev eth0");
-        assert_eq!(hear(&outside, floating, 80), format!("b {CLIENT}"));
-        ip(&host.space, &format!("addr del {floating}/32 dev eth0"));
+        assert_eq!(read_response(&outside, floating, 80), format!("b {CLIENT}"));
+        ip(&host.netns, &format!("addr del {floating}/32 dev eth0"));
     }
 }
 
 #[test]
-fn a_port_at_the_loopback_address_is_every_hosts_own() {
+fn loopback_port_is_local_to_each_host() {
     let mut site = Site::new();
     let _servers = site.serve();
     let ports = [
@@ -95,9 +95,9 @@ fn a_port_at_the_loopback_address_is_every_hosts_own() {
     site.apply(&[site.vip(&[12])], &ports);
     for (number, host) in (1..).zip(&site.lab.hosts) {
         let seen = format!("b 10.0.1.{number}");
-        assert_eq!(hear(&host.space, Ipv4Addr::LOCALHOST, 80), seen);
-        assert_eq!(hear(&host.space, Ipv6Addr::LOCALHOST, 80), seen);
-        assert_unreachable(&host.space, host.address, 80);
+        assert_eq!(read_response(&host.netns, Ipv4Addr::LOCALHOST, 80), seen);
+        assert_eq!(read_response(&host.netns, Ipv6Addr::LOCALHOST, 80), seen);
+        assert_unreachable(&host.netns, host.address, 80);
     }
     // A neighbour that sends loopback addresses out on purpose.
     let outside = site.lab.outside();
@@ -121,14 +121,14 @@ fn a_port_that_moves_to_an_address_leaves_the_others() {
     let other = site.lab.hosts[1].address;
     let vip = [site.vip(&[12])];
     site.apply(&vip, &[site.port(80, &[12])]);
-    assert_eq!(hear(&outside, other, 80), format!("b {CLIENT}"));
+    assert_eq!(read_response(&outside, other, 80), format!("b {CLIENT}"));
     let port = at(host, site.port(80, &[12]));
     apply_again(&mut site, &vip, &port);
-    assert_eq!(hear(&outside, host, 80), format!("b {CLIENT}"));
+    assert_eq!(read_response(&outside, host, 80), format!("b {CLIENT}"));
     assert_unreachable(&outside, other, 80);
     let port = site.port(80, &[12]);
     apply_again(&mut site, &vip, &port);
-    assert_eq!(hear(&outside, other, 80), format!("b {CLIENT}"));
+    assert_eq!(read_response(&outside, other, 80), format!("b {CLIENT}"));
     // The kernel's state has no drift.
     for host in &mut site.lab.hosts {
         host.reconcile();

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::thread;
 
-use crate::containers::{Datagrams, Server, assert_unreachable, call, hear};
+use crate::containers::{Datagrams, Server, assert_unreachable, call, read_response};
 use crate::lab::{Lab, WAIT};
 use crate::site::Site;
 use crate::wants::{self, Overlay};
@@ -19,9 +19,9 @@ fn put(site: &mut Site, backends: &[u8]) {
         port.backends6.clear();
     }
     for host in 0..3 {
-        let mut want = site.want(host, &[site.vip(backends)], &[port.clone()]);
-        want.balance.waking = BTreeSet::from([port.service]);
-        site.lab.hosts[host].apply(want);
+        let mut desired = site.desired(host, &[site.vip(backends)], &[port.clone()]);
+        desired.balance.waking = BTreeSet::from([port.service]);
+        site.lab.hosts[host].apply(desired);
     }
 }
 
@@ -39,9 +39,9 @@ fn callers_wait_for_a_task_and_are_reported() {
         (&outside, host.address.into(), 80),
         (&outside, host.address6.into(), 80),
     ];
-    let callers = calls.map(|(space, to, port)| {
-        let space = space.clone();
-        thread::spawn(move || hear(&space, to, port))
+    let callers = calls.map(|(netns, to, port)| {
+        let netns = netns.clone();
+        thread::spawn(move || read_response(&netns, to, port))
     });
     for host in [0, 2] {
         let host = &site.lab.hosts[host];
@@ -64,9 +64,9 @@ fn callers_wait_for_a_task_and_are_reported() {
         WAIT.block_until("no connection is waiting", || host.called().is_empty());
     }
     // From now on the kernel balances, and servers see the client's address.
-    assert_eq!(hear(&container, service, 8080), "c 10.0.1.11");
+    assert_eq!(read_response(&container, service, 8080), "c 10.0.1.11");
     assert_eq!(
-        hear(&outside, site.lab.hosts[2].address, 80),
+        read_response(&outside, site.lab.hosts[2].address, 80),
         "c 192.168.77.99"
     );
 }
@@ -83,7 +83,7 @@ fn only_wakeable_services_hold_callers() {
 
 /// The host relays waiting connections, which bypasses the isolation rules.
 #[test]
-fn a_service_that_sleeps_is_no_way_into_another_network() {
+fn scaled_to_zero_service_does_not_bypass_network_isolation() {
     let one = Overlay::new(1, &[(11, 0)]);
     let two = Overlay::new(2, &[]);
     let mut lab = Lab::new(1);
@@ -93,10 +93,10 @@ fn a_service_that_sleeps_is_no_way_into_another_network() {
     let bridge = one.bridge();
     let caller = lab.add_container(0, &[(&bridge, one.ip(11))]);
     let service = two.ip(100);
-    let mut want = wants::want(&[one, two.clone()], 0, 1);
-    want.balance.vips = vec![wants::vip(&two, 100, &[])];
-    want.balance.waking = BTreeSet::from([service]);
-    lab.hosts[0].apply(want);
+    let mut desired = wants::desired(&[one, two.clone()], 0, 1);
+    desired.balance.vips = vec![wants::vip(&two, 100, &[])];
+    desired.balance.waking = BTreeSet::from([service]);
+    lab.hosts[0].apply(desired);
     let refused = call(&caller, service, 8080).unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
 }

@@ -5,9 +5,11 @@ use std::net::Ipv4Addr;
 
 use net::balance::Protocol;
 
-use crate::containers::{Datagrams, Knock, Load, Server, call, hear, start_udp};
+use crate::containers::{
+    Datagrams, Load, PendingConnection, Server, call, read_response, start_udp,
+};
 use crate::lab::ip;
-use crate::site::{CLIENT, DRAWS, Site, said, set};
+use crate::site::{CLIENT, SAMPLE_CALLS, Site, distinct_responses, set};
 use crate::wants::published;
 
 #[test]
@@ -15,8 +17,8 @@ fn without_backends_connections_are_refused_at_once() {
     let mut site = Site::new();
     let udp = published(Protocol::Udp, 5353, &[]);
     site.apply(&[site.vip(&[])], &[site.port(80, &[]), udp]);
-    let refused = |space: &str, address: Ipv4Addr, port| {
-        let error = call(space, address, port).unwrap_err();
+    let refused = |netns: &str, address: Ipv4Addr, port| {
+        let error = call(netns, address, port).unwrap_err();
         assert_eq!(
             error.kind(),
             ErrorKind::ConnectionRefused,
@@ -28,7 +30,7 @@ fn without_backends_connections_are_refused_at_once() {
     let outside = site.lab.outside();
     let host = &site.lab.hosts[2];
     refused(&outside, host.address, 80);
-    refused(&host.space, Ipv4Addr::LOCALHOST, 80);
+    refused(&host.netns, Ipv4Addr::LOCALHOST, 80);
     refused(caller, site.lab.hosts[0].address, 80);
     let error = Datagrams::new(&outside, host.address, 5353)
         .ask()
@@ -44,7 +46,7 @@ fn taking_a_backend_out_fails_no_connection() {
     site.apply(&[site.vip(&[12, 21])], &[site.port(80, &[12, 21])]);
     let inner = Load::start(&site.containers[0], site.overlay.ip(100), 8080);
     let outer = Load::start(&site.lab.outside(), site.lab.hosts[2].address, 80);
-    let local = Load::start(&site.lab.hosts[0].space, Ipv4Addr::LOCALHOST, 80);
+    let local = Load::start(&site.lab.hosts[0].netns, Ipv4Addr::LOCALHOST, 80);
     for _ in 0..10 {
         site.apply(&[site.vip(&[12])], &[site.port(80, &[12])]);
         // After the apply, the backend gets no new connections and may stop.
@@ -73,7 +75,9 @@ fn a_removed_backend_gets_no_new_connection() {
     site.apply(&[site.vip(&[12, 21])], &[]);
     site.apply(&[site.vip(&[12])], &[]);
     let caller = site.containers[0].clone();
-    let replies = said(DRAWS, || hear(&caller, site.overlay.ip(100), 8080));
+    let replies = distinct_responses(SAMPLE_CALLS, || {
+        read_response(&caller, site.overlay.ip(100), 8080)
+    });
     assert_eq!(replies, set(&["b 10.0.1.11"]));
 }
 
@@ -86,11 +90,11 @@ fn client_of_an_unresponsive_backend_is_served_by_another() {
     site.held = vec![12, 21];
     site.apply(&silent, &ports(&site, 21));
     ip(&site.containers[2], "link set eth0 down");
-    let outer = Knock::begin(&site.lab.outside(), site.lab.hosts[2].address, 80);
-    let inner = Knock::begin(&site.containers[0], site.overlay.ip(100), 8080);
+    let outer = PendingConnection::begin(&site.lab.outside(), site.lab.hosts[2].address, 80);
+    let inner = PendingConnection::begin(&site.containers[0], site.overlay.ip(100), 8080);
     site.apply(&[site.vip(&[12])], &ports(&site, 12));
-    assert_eq!(outer.hear().unwrap(), format!("b {CLIENT}"));
-    assert_eq!(inner.hear().unwrap(), "b 10.0.1.11");
+    assert_eq!(outer.read_response().unwrap(), format!("b {CLIENT}"));
+    assert_eq!(inner.read_response().unwrap(), "b 10.0.1.11");
 }
 
 #[test]

@@ -6,16 +6,18 @@ use std::time::Instant;
 
 use net::balance::Protocol;
 
-use crate::containers::{Datagrams, Server, assert_unreachable, call, call_from, hear, start_udp};
+use crate::containers::{
+    Datagrams, Server, assert_unreachable, call, call_from, read_response, start_udp,
+};
 use crate::lab::{Lab, WAIT, WAIT_LIMIT, exec, inside, ip};
-use crate::site::{CLIENT, DRAWS, Site, said, set};
-use crate::wants::{Overlay, published, want};
+use crate::site::{CLIENT, SAMPLE_CALLS, Site, distinct_responses, set};
+use crate::wants::{Overlay, desired, published};
 
 /// Waits until the port is free. A child process that another test is spawning may briefly keep the
 /// closed socket open.
-fn free(space: &str, port: u16) {
+fn free(netns: &str, port: u16) {
     WAIT.block_until("the port is free", || {
-        inside(space, || {
+        inside(netns, || {
             let address = ("0.0.0.0", port);
             TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
         })
@@ -29,10 +31,10 @@ fn a_service_address_reaches_every_backend_with_the_callers_address() {
     site.apply(&[site.vip(&[12, 21])], &[]);
     let vip = site.overlay.ip(100);
     let caller = site.containers[0].clone();
-    let replies = said(DRAWS, || hear(&caller, vip, 8080));
+    let replies = distinct_responses(SAMPLE_CALLS, || read_response(&caller, vip, 8080));
     assert_eq!(replies, set(&["b 10.0.1.11", "c 10.0.1.11"]));
     let caller = site.containers[2].clone();
-    let replies = said(DRAWS, || hear(&caller, vip, 8080));
+    let replies = distinct_responses(SAMPLE_CALLS, || read_response(&caller, vip, 8080));
     // A hairpin connection is masqueraded, so the container sees its host's address.
     assert_eq!(replies, set(&["b 10.0.1.21", "c 10.0.1.2"]));
 }
@@ -43,9 +45,12 @@ fn a_task_that_calls_its_own_service_reaches_itself() {
     let _servers = site.serve();
     site.apply(&[site.vip(&[11])], &[site.port(80, &[11])]);
     let caller = &site.containers[0];
-    assert_eq!(hear(caller, site.overlay.ip(100), 8080), "a 10.0.1.1");
+    assert_eq!(
+        read_response(caller, site.overlay.ip(100), 8080),
+        "a 10.0.1.1"
+    );
     let host = site.lab.hosts[0].address;
-    assert_eq!(hear(caller, host, 80), "a 10.0.1.1");
+    assert_eq!(read_response(caller, host, 80), "a 10.0.1.1");
 }
 
 #[test]
@@ -56,7 +61,7 @@ fn a_published_port_answers_on_every_host_and_sees_the_client() {
     let outside = site.lab.outside();
     for host in 0..3 {
         let address = site.lab.hosts[host].address;
-        let replies = said(DRAWS, || hear(&outside, address, 80));
+        let replies = distinct_responses(SAMPLE_CALLS, || read_response(&outside, address, 80));
         let both = [format!("a {CLIENT}"), format!("c {CLIENT}")];
         assert_eq!(replies, both.into_iter().collect(), "host {host}");
     }
@@ -87,9 +92,9 @@ fn only_balanced_traffic_passes_the_engine_filter() {
     let mut site = Site::new();
     let _servers = site.serve();
     for host in &site.lab.hosts {
-        exec(&host.space, "iptables", "-N DOCKER-USER");
-        exec(&host.space, "iptables", "-A FORWARD -j DOCKER-USER");
-        exec(&host.space, "iptables", "-P FORWARD DROP");
+        exec(&host.netns, "iptables", "-N DOCKER-USER");
+        exec(&host.netns, "iptables", "-A FORWARD -j DOCKER-USER");
+        exec(&host.netns, "iptables", "-P FORWARD DROP");
     }
     let vips = [site.vip(&[12, 21])];
     let ports = [site.port(80, &[12, 21])];
@@ -97,9 +102,13 @@ fn only_balanced_traffic_passes_the_engine_filter() {
     let outside = site.lab.outside();
     let check = |site: &Site| {
         let vip = site.overlay.ip(100);
-        let inner = said(DRAWS, || hear(&site.containers[0], vip, 8080));
+        let inner = distinct_responses(SAMPLE_CALLS, || {
+            read_response(&site.containers[0], vip, 8080)
+        });
         assert_eq!(inner, set(&["b 10.0.1.11", "c 10.0.1.11"]));
-        let outer = said(DRAWS, || hear(&outside, site.lab.hosts[2].address, 80));
+        let outer = distinct_responses(SAMPLE_CALLS, || {
+            read_response(&outside, site.lab.hosts[2].address, 80)
+        });
         assert_eq!(outer, set(&["b 192.168.77.99", "c 192.168.77.99"]));
     };
     check(&site);
@@ -107,13 +116,13 @@ fn only_balanced_traffic_passes_the_engine_filter() {
     assert_unreachable(&outside, site.overlay.ip(11), 8080);
     // A starting engine rewrites its chains.
     for host in 0..3 {
-        exec(&site.lab.hosts[host].space, "iptables", "-F DOCKER-USER");
+        exec(&site.lab.hosts[host].netns, "iptables", "-F DOCKER-USER");
         site.lab.hosts[host].reconcile();
     }
     check(&site);
     for host in 0..3 {
         site.lab.hosts[host].remove();
-        let rules = exec(&site.lab.hosts[host].space, "iptables", "-S DOCKER-USER");
+        let rules = exec(&site.lab.hosts[host].netns, "iptables", "-S DOCKER-USER");
         assert_eq!(rules, "-N DOCKER-USER\n");
     }
 }
@@ -127,9 +136,9 @@ fn replies_to_outside_clients_are_bridged_and_not_routed() {
     let block = "add table ip block; \
                  add chain ip block o { type filter hook output priority 0 ; }; \
                  add rule ip block o ip saddr 10.0.1.21 drop";
-    exec(&site.lab.hosts[1].space, "nft", block);
+    exec(&site.lab.hosts[1].netns, "nft", block);
     let receiver = site.lab.hosts[2].address;
-    let replies = hear(&site.lab.outside(), receiver, 80);
+    let replies = read_response(&site.lab.outside(), receiver, 80);
     assert_eq!(replies, format!("c {CLIENT}"));
 }
 
@@ -139,17 +148,23 @@ fn a_published_port_answers_on_the_host_itself() {
     let _servers = site.serve();
     site.apply(&[site.vip(&[11, 21])], &[site.port(80, &[11, 21])]);
     for host in 0..3 {
-        let space = &site.lab.hosts[host].space;
+        let netns = &site.lab.hosts[host].netns;
         let own = site.lab.hosts[host].address;
         let gateway = format!("10.0.1.{}", host + 1);
-        let local = said(DRAWS, || hear(space, Ipv4Addr::LOCALHOST, 80));
+        let local = distinct_responses(SAMPLE_CALLS, || {
+            read_response(netns, Ipv4Addr::LOCALHOST, 80)
+        });
         let both = |seen: &str| set(&[&format!("a {seen}"), &format!("c {seen}")]);
         assert_eq!(local, both(&gateway), "127.0.0.1 on host {host}");
-        let direct = said(DRAWS, || hear(space, own, 80));
+        let direct = distinct_responses(SAMPLE_CALLS, || read_response(netns, own, 80));
         assert_eq!(direct, both(&own.to_string()), "own address on host {host}");
-        let service = said(DRAWS, || hear(space, site.overlay.ip(100), 8080));
+        let service = distinct_responses(SAMPLE_CALLS, || {
+            read_response(netns, site.overlay.ip(100), 8080)
+        });
         assert_eq!(service, both(&gateway), "service address on host {host}");
-        let relayed = said(DRAWS, || call(space, Ipv6Addr::LOCALHOST, 80).unwrap());
+        let relayed = distinct_responses(SAMPLE_CALLS, || {
+            call(netns, Ipv6Addr::LOCALHOST, 80).unwrap()
+        });
         assert_eq!(relayed, both(&gateway), "::1 on host {host}");
     }
 }
@@ -161,12 +176,12 @@ fn a_container_reaches_a_published_port_by_any_host() {
     site.apply(&[], &[site.port(80, &[12, 21])]);
     let caller = site.containers[0].clone();
     let own = site.lab.hosts[0].address;
-    let replies = said(DRAWS, || hear(&caller, own, 80));
+    let replies = distinct_responses(SAMPLE_CALLS, || read_response(&caller, own, 80));
     assert_eq!(replies, set(&["b 10.0.1.11", "c 10.0.1.11"]));
 }
 
 #[test]
-fn datagrams_larger_than_the_tunnel_arrive_in_pieces() {
+fn datagrams_above_the_tunnel_mtu_are_fragmented() {
     let mut site = Site::new();
     start_udp(&site.containers[2], 8080, "c");
     let backends = [site.overlay.ip(21)];
@@ -176,9 +191,12 @@ fn datagrams_larger_than_the_tunnel_arrive_in_pieces() {
     );
     let host = site.lab.hosts[2].address;
     let outer = Datagrams::new(&site.lab.outside(), host, 9000);
-    assert_eq!(outer.ask_long(5000).unwrap(), format!("c {CLIENT}"));
+    assert_eq!(
+        outer.request_with_length(5000).unwrap(),
+        format!("c {CLIENT}")
+    );
     let inner = Datagrams::new(&site.containers[0], site.overlay.ip(100), 8080);
-    assert_eq!(inner.ask_long(5000).unwrap(), "c 10.0.1.11");
+    assert_eq!(inner.request_with_length(5000).unwrap(), "c 10.0.1.11");
 }
 
 #[test]
@@ -187,7 +205,7 @@ fn a_udp_sender_from_before_publishing_is_balanced_too() {
     start_udp(&site.containers[1], 8080, "b");
     let host = site.lab.hosts[0].address;
     site.apply(&[], &[]);
-    let socket = inside(&site.lab.hosts[0].space, || {
+    let socket = inside(&site.lab.hosts[0].netns, || {
         UdpSocket::bind("0.0.0.0:9000").unwrap()
     });
     let flow = Datagrams::new(&site.lab.outside(), host, 9000);
@@ -201,20 +219,20 @@ fn a_udp_sender_from_before_publishing_is_balanced_too() {
     });
     assert_eq!(answer.unwrap(), "before");
     drop(socket);
-    free(&site.lab.hosts[0].space, 9000);
+    free(&site.lab.hosts[0].netns, 9000);
     let backends = [site.overlay.ip(12)];
     site.apply(&[], &[published(Protocol::Udp, 9000, &backends)]);
     assert_eq!(flow.ask().unwrap(), format!("b {CLIENT}"));
 }
 
 #[test]
-fn a_port_that_another_process_has_stays_its_own_and_is_named() {
+fn port_conflict_is_reported_and_the_owner_keeps_the_port() {
     let mut site = Site::new();
     let _servers = site.serve();
-    let space = site.lab.hosts[0].space.clone();
-    let taken = inside(&space, || TcpListener::bind("0.0.0.0:80").unwrap());
-    let want = site.want(0, &[], &[site.port(80, &[11]), site.port(81, &[11])]);
-    let problems = site.lab.hosts[0].try_apply(want.clone());
+    let netns = site.lab.hosts[0].netns.clone();
+    let taken = inside(&netns, || TcpListener::bind("0.0.0.0:80").unwrap());
+    let desired = site.desired(0, &[], &[site.port(80, &[11]), site.port(81, &[11])]);
+    let problems = site.lab.hosts[0].try_apply(desired.clone());
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(
         problems[0].starts_with("port 80/tcp is in use by "),
@@ -222,22 +240,22 @@ fn a_port_that_another_process_has_stays_its_own_and_is_named() {
     );
     let outside = site.lab.outside();
     let host = site.lab.hosts[0].address;
-    assert_eq!(hear(&outside, host, 81), format!("a {CLIENT}"));
+    assert_eq!(read_response(&outside, host, 81), format!("a {CLIENT}"));
     drop(taken);
     // The port may already be held before this apply, because the data path retries by itself.
     let start = Instant::now();
-    while !site.lab.hosts[0].try_apply(want.clone()).is_empty() {
+    while !site.lab.hosts[0].try_apply(desired.clone()).is_empty() {
         assert!(start.elapsed() < WAIT_LIMIT, "port 80 is still in use");
     }
-    assert_eq!(hear(&outside, host, 80), format!("a {CLIENT}"));
+    assert_eq!(read_response(&outside, host, 80), format!("a {CLIENT}"));
 }
 
 #[test]
 fn the_tunnels_own_port_cannot_be_published() {
     let mut site = Site::new();
     let port = published(Protocol::Udp, 4789, &[site.overlay.ip(11)]);
-    let want = site.want(0, &[], &[port]);
-    let problems = site.lab.hosts[0].try_apply(want);
+    let desired = site.desired(0, &[], &[port]);
+    let problems = site.lab.hosts[0].try_apply(desired);
     assert_eq!(
         problems,
         ["port 4789/udp is reserved for overlay network traffic"]
@@ -249,22 +267,22 @@ fn containers_reach_nothing_of_their_host_but_the_resolver() {
     let mut site = Site::new();
     site.apply(&[], &[]);
     let host = &site.lab.hosts[0];
-    let _outer = Server::start(&host.space, 9100, "host");
+    let _outer = Server::start(&host.netns, 9100, "host");
     let caller = &site.containers[0];
     assert_unreachable(caller, host.address, 9100);
     assert_unreachable(caller, site.overlay.ip(1), 9100);
     assert_eq!(
-        hear(&site.lab.outside(), host.address, 9100),
+        read_response(&site.lab.outside(), host.address, 9100),
         format!("host {CLIENT}")
     );
     // With host access, the host's own address is reachable, but a loopback address through the
     // gateway is not.
-    let mut want = site.want(0, &[], &[]);
-    want.balance.host_access = true;
+    let mut desired = site.desired(0, &[], &[]);
+    desired.balance.host_access = true;
     let address = host.address;
-    site.lab.hosts[0].apply(want);
+    site.lab.hosts[0].apply(desired);
     let caller = &site.containers[0];
-    assert_eq!(hear(caller, address, 9100), "host 10.0.1.11");
+    assert_eq!(read_response(caller, address, 9100), "host 10.0.1.11");
     assert_unreachable(caller, site.overlay.ip(1), 9100);
     // A container that deliberately routes loopback addresses to its gateway.
     ip(caller, "addr flush dev lo");
@@ -286,17 +304,17 @@ fn a_task_on_several_networks_answers_outside_clients_over_any_of_them() {
     let task = lab.add_container(0, &[("dpbr1", default.ip(11)), ("dpbr2", other.ip(11))]);
     let _server = Server::start(&task, 8080, "a");
     for host in 0..2 {
-        let mut want = want(&[default.clone(), other.clone()], host, 2);
-        want.balance.published = vec![
+        let mut desired = desired(&[default.clone(), other.clone()], host, 2);
+        desired.balance.published = vec![
             published(Protocol::Tcp, 80, &[default.ip(11)]),
             published(Protocol::Tcp, 81, &[other.ip(11)]),
         ];
-        lab.hosts[host].apply(want);
+        lab.hosts[host].apply(desired);
     }
     let outside = lab.outside();
     for host in 0..2 {
         let address = lab.hosts[host].address;
-        assert_eq!(hear(&outside, address, 80), format!("a {CLIENT}"));
-        assert_eq!(hear(&outside, address, 81), format!("a {CLIENT}"));
+        assert_eq!(read_response(&outside, address, 80), format!("a {CLIENT}"));
+        assert_eq!(read_response(&outside, address, 81), format!("a {CLIENT}"));
     }
 }

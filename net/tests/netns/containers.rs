@@ -21,8 +21,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn start(space: &str, port: u16, name: &str) -> Self {
-        let listener = inside(space, || TcpListener::bind(("::", port)).unwrap());
+    pub(crate) fn start(netns: &str, port: u16, name: &str) -> Self {
+        let listener = inside(netns, || TcpListener::bind(("::", port)).unwrap());
         let accepting = listener.try_clone().unwrap();
         let name = name.to_owned();
         let thread = thread::spawn(move || {
@@ -48,8 +48,8 @@ impl Drop for Server {
 
 /// Starts the UDP equivalent of [`Server`]. Its responses are padded to the length of the request.
 /// It ends with its namespace.
-pub(crate) fn start_udp(space: &str, port: u16, name: &str) {
-    let socket = inside(space, || UdpSocket::bind(("::", port)).unwrap());
+pub(crate) fn start_udp(netns: &str, port: u16, name: &str) {
+    let socket = inside(netns, || UdpSocket::bind(("::", port)).unwrap());
     let name = name.to_owned();
     thread::spawn(move || {
         let mut datagram = [0; 10_000];
@@ -61,18 +61,18 @@ pub(crate) fn start_udp(space: &str, port: u16, name: &str) {
     });
 }
 
-/// Connects from `space` and returns the server's response.
-pub(crate) fn call(space: &str, address: impl Into<IpAddr>, port: u16) -> io::Result<String> {
+/// Connects from `netns` and returns the server's response.
+pub(crate) fn call(netns: &str, address: impl Into<IpAddr>, port: u16) -> io::Result<String> {
     let address = SocketAddr::from((address.into(), port));
-    inside(space, || call_here(address))
+    inside(netns, || call_in_current_netns(address))
 }
 
 /// Asserts that no connection can be opened. The error depends on whether the packet is dropped,
 /// rejected or has no route. A connection that opens and then fails does not count.
 #[track_caller]
-pub(crate) fn assert_unreachable(space: &str, address: impl Into<IpAddr>, port: u16) {
+pub(crate) fn assert_unreachable(netns: &str, address: impl Into<IpAddr>, port: u16) {
     let address = SocketAddr::from((address.into(), port));
-    let result = call(space, address.ip(), port);
+    let result = call(netns, address.ip(), port);
     let is_unreachable = matches!(
         result.as_ref().map_err(io::Error::kind),
         Err(io::ErrorKind::TimedOut
@@ -81,11 +81,11 @@ pub(crate) fn assert_unreachable(space: &str, address: impl Into<IpAddr>, port: 
             | io::ErrorKind::NetworkUnreachable
             | io::ErrorKind::PermissionDenied)
     );
-    assert!(is_unreachable, "from {space} to {address}: {result:?}");
+    assert!(is_unreachable, "from {netns} to {address}: {result:?}");
 }
 
 /// Like [`call`], for a thread that is already in its namespace.
-pub(crate) fn call_here(address: SocketAddr) -> io::Result<String> {
+pub(crate) fn call_in_current_netns(address: SocketAddr) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, DEADLINE)?;
     stream.set_read_timeout(Some(DEADLINE))?;
     let mut output = String::new();
@@ -94,8 +94,8 @@ pub(crate) fn call_here(address: SocketAddr) -> io::Result<String> {
 }
 
 /// Connects from the source port `from`, which other connections may use too.
-pub(crate) fn call_from(space: &str, from: u16, address: Ipv4Addr, port: u16) -> TcpStream {
-    inside(space, || {
+pub(crate) fn call_from(netns: &str, from: u16, address: Ipv4Addr, port: u16) -> TcpStream {
+    inside(netns, || {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.set_reuse_address(true).unwrap();
         let from = SocketAddr::from((Ipv4Addr::UNSPECIFIED, from));
@@ -109,34 +109,34 @@ pub(crate) fn call_from(space: &str, from: u16, address: Ipv4Addr, port: u16) ->
 }
 
 /// Like [`call`], but panics on failure.
-pub(crate) fn hear(space: &str, address: impl Into<IpAddr>, port: u16) -> String {
+pub(crate) fn read_response(netns: &str, address: impl Into<IpAddr>, port: u16) -> String {
     let address = address.into();
-    call(space, address, port)
-        .unwrap_or_else(|error| panic!("{space} to {address}:{port}: {error}"))
+    call(netns, address, port)
+        .unwrap_or_else(|error| panic!("{netns} to {address}:{port}: {error}"))
 }
 
 /// A UDP client that keeps its port, so that it stays one flow.
 pub(crate) struct Datagrams(UdpSocket);
 
 impl Datagrams {
-    pub(crate) fn new(space: &str, address: impl Into<IpAddr>, port: u16) -> Self {
+    pub(crate) fn new(netns: &str, address: impl Into<IpAddr>, port: u16) -> Self {
         let address = address.into();
         let any = match address {
             IpAddr::V4(_) => "0.0.0.0:0",
             IpAddr::V6(_) => "[::]:0",
         };
-        let socket = inside(space, || UdpSocket::bind(any).unwrap());
+        let socket = inside(netns, || UdpSocket::bind(any).unwrap());
         socket.connect((address, port)).unwrap();
         socket.set_read_timeout(Some(DEADLINE)).unwrap();
         Self(socket)
     }
 
     pub(crate) fn ask(&self) -> io::Result<String> {
-        self.ask_long(1)
+        self.request_with_length(1)
     }
 
     /// Sends a request of `length` bytes and returns the response.
-    pub(crate) fn ask_long(&self, length: usize) -> io::Result<String> {
+    pub(crate) fn request_with_length(&self, length: usize) -> io::Result<String> {
         self.0.send(&vec![b'?'; length])?;
         let mut datagram = [0; 10_000];
         let length = self.0.recv(&mut datagram)?;
@@ -146,12 +146,12 @@ impl Datagrams {
 }
 
 /// A client that has sent its SYN, which may still be unanswered.
-pub(crate) struct Knock(Socket);
+pub(crate) struct PendingConnection(Socket);
 
-impl Knock {
-    pub(crate) fn begin(space: &str, address: impl Into<IpAddr>, port: u16) -> Self {
+impl PendingConnection {
+    pub(crate) fn begin(netns: &str, address: impl Into<IpAddr>, port: u16) -> Self {
         let address = SocketAddr::from((address.into(), port));
-        inside(space, || {
+        inside(netns, || {
             let socket = Socket::new(Domain::for_address(address), Type::STREAM, None).unwrap();
             socket.set_nonblocking(true).unwrap();
             let begun = socket.connect(&address.into());
@@ -165,7 +165,7 @@ impl Knock {
     }
 
     /// Waits for the connection and returns the server's response.
-    pub(crate) fn hear(self) -> io::Result<String> {
+    pub(crate) fn read_response(self) -> io::Result<String> {
         let mut stream = TcpStream::from(self.0);
         stream.set_read_timeout(Some(DEADLINE))?;
         let mut output = String::new();
@@ -184,18 +184,18 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    pub(crate) fn start(space: &str, address: impl Into<IpAddr>, port: u16) -> Self {
+    pub(crate) fn start(netns: &str, address: impl Into<IpAddr>, port: u16) -> Self {
         let address = address.into();
         let stop = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
         let calls = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
-        let space = space.to_owned();
+        let netns = netns.to_owned();
         let stopped = stop.clone();
         let ended = calls.clone();
         let thread = thread::spawn(move || {
-            enter(&space);
+            enter(&netns);
             let mut output = Vec::new();
             while !stopped.load(std::sync::atomic::Ordering::Relaxed) {
-                output.push(call_here(SocketAddr::from((address, port))));
+                output.push(call_in_current_netns(SocketAddr::from((address, port))));
                 ended.store(output.len(), std::sync::atomic::Ordering::Relaxed);
             }
             output

@@ -6,9 +6,9 @@ use std::slice::from_ref;
 
 use net::balance::Protocol;
 
-use crate::containers::{Server, assert_unreachable, hear};
+use crate::containers::{Server, assert_unreachable, read_response};
 use crate::lab::{Lab, exec, ip};
-use crate::wants::{Overlay, published, vip, want};
+use crate::wants::{Overlay, desired, published, vip};
 
 const CALLS: usize = 1000;
 
@@ -30,7 +30,7 @@ fn site() -> (Lab, Overlay, Vec<String>) {
 fn serve(containers: &[String]) -> Vec<Server> {
     let named = containers.iter().zip(["a", "b", "c"]);
     named
-        .map(|(space, name)| Server::start(space, 8080, name))
+        .map(|(netns, name)| Server::start(netns, 8080, name))
         .collect()
 }
 
@@ -50,11 +50,11 @@ fn a_service_that_calls_itself_never_fails() {
     let _servers = serve(&containers);
     for backends in [&[11][..], &[11, 12, 21]] {
         for host in 0..2 {
-            let mut want = want(from_ref(&overlay), host, 2);
-            want.balance.vips = vec![vip(&overlay, 100, backends)];
-            lab.hosts[host].apply(want);
+            let mut desired = desired(from_ref(&overlay), host, 2);
+            desired.balance.vips = vec![vip(&overlay, 100, backends)];
+            lab.hosts[host].apply(desired);
         }
-        let replies = (0..CALLS).map(|_| hear(&containers[0], overlay.ip(100), 8080));
+        let replies = (0..CALLS).map(|_| read_response(&containers[0], overlay.ip(100), 8080));
         let answers = answers(replies);
         assert_eq!(answers.len(), backends.len(), "{answers:?}");
         assert_eq!(answers.values().sum::<usize>(), CALLS);
@@ -65,26 +65,26 @@ fn a_service_that_calls_itself_never_fails() {
 fn backend_with_three_slots_gets_triple_the_traffic() {
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);
-    let mut want = want(from_ref(&overlay), 0, 2);
-    want.balance.vips = vec![vip(&overlay, 100, &[11, 11, 12, 11])];
-    lab.hosts[0].apply(want);
-    let replies = (0..CALLS).map(|_| hear(&lab.hosts[0].space, overlay.ip(100), 8080));
+    let mut desired = desired(from_ref(&overlay), 0, 2);
+    desired.balance.vips = vec![vip(&overlay, 100, &[11, 11, 12, 11])];
+    lab.hosts[0].apply(desired);
+    let replies = (0..CALLS).map(|_| read_response(&lab.hosts[0].netns, overlay.ip(100), 8080));
     let answers = answers(replies);
     // Eight standard deviations on either side of 750.
     assert!((640..860).contains(&answers[&'a']), "{answers:?}");
 }
 
 #[test]
-fn a_sticky_client_comes_to_one_backend_by_whichever_host() {
+fn sticky_client_reaches_one_backend_through_any_host() {
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);
     let backends = [11, 12, 21].map(|last| overlay.ip(last));
     for host in 0..2 {
         let mut port = published(Protocol::Tcp, 80, &backends);
         port.sticky = true;
-        let mut want = want(from_ref(&overlay), host, 2);
-        want.balance.published = vec![port];
-        lab.hosts[host].apply(want);
+        let mut desired = desired(from_ref(&overlay), host, 2);
+        desired.balance.published = vec![port];
+        lab.hosts[host].apply(desired);
     }
     let outside = lab.outside();
     // Different clients reach different backends: 40 of them do not all get the same one.
@@ -94,7 +94,7 @@ fn a_sticky_client_comes_to_one_backend_by_whichever_host() {
         ip(&outside, &format!("addr add 192.168.77.{last}/24 dev eth0"));
         let hosts = [lab.hosts[0].address, lab.hosts[1].address];
         let calls = hosts.iter().cycle().take(6);
-        let answers = answers(calls.map(|host| hear(&outside, *host, 80)));
+        let answers = answers(calls.map(|host| read_response(&outside, *host, 80)));
         assert_eq!(answers.len(), 1, "client {last}: {answers:?}");
         all.extend(answers);
     }
@@ -105,29 +105,29 @@ fn a_sticky_client_comes_to_one_backend_by_whichever_host() {
 fn externally_changed_element_is_restored() {
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);
-    let want = |backends: &[u8]| {
-        let mut want = want(from_ref(&overlay), 0, 2);
-        want.balance.vips = vec![vip(&overlay, 100, backends)];
-        want
+    let desired = |backends: &[u8]| {
+        let mut desired = desired(from_ref(&overlay), 0, 2);
+        desired.balance.vips = vec![vip(&overlay, 100, backends)];
+        desired
     };
-    lab.hosts[0].apply(want(&[11]));
+    lab.hosts[0].apply(desired(&[11]));
     lab.hosts[0].reconcile();
     // Keep the number and shape of the elements, so that only the value reveals the change.
-    let space = lab.hosts[0].space.clone();
+    let netns = lab.hosts[0].netns.clone();
     let elsewhere = "delete element ip swarmr backends { 10.0.1.100 . 0 } ; \
                      add element ip swarmr backends { 10.0.1.100 . 0 : 10.0.1.77 }";
-    exec(&space, "nft", elsewhere);
-    assert_unreachable(&space, overlay.ip(100), 8080);
+    exec(&netns, "nft", elsewhere);
+    assert_unreachable(&netns, overlay.ip(100), 8080);
     lab.hosts[0].reconcile();
-    assert_eq!(hear(&space, overlay.ip(100), 8080), "a 10.0.1.1");
+    assert_eq!(read_response(&netns, overlay.ip(100), 8080), "a 10.0.1.1");
     // Later changes use element edits again.
-    lab.hosts[0].apply(want(&[12]));
-    assert_eq!(hear(&space, overlay.ip(100), 8080), "b 10.0.1.1");
+    lab.hosts[0].apply(desired(&[12]));
+    assert_eq!(read_response(&netns, overlay.ip(100), 8080), "b 10.0.1.1");
     exec(
-        &space,
+        &netns,
         "nft",
         "delete element ip swarmr backends { 10.0.1.100 . 0 }",
     );
-    lab.hosts[0].apply(want(&[11]));
-    assert_eq!(hear(&space, overlay.ip(100), 8080), "a 10.0.1.1");
+    lab.hosts[0].apply(desired(&[11]));
+    assert_eq!(read_response(&netns, overlay.ip(100), 8080), "a 10.0.1.1");
 }

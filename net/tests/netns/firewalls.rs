@@ -5,15 +5,15 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 
 use net::balance::ProxyProtocol;
 
-use crate::containers::{Server, assert_unreachable, hear};
+use crate::containers::{Server, assert_unreachable, read_response};
 use crate::lab::{WAIT_LIMIT, exec, inside, ip};
 use crate::reach::{self, Kind, Probe};
-use crate::site::{DRAWS, Site, said, set};
+use crate::site::{SAMPLE_CALLS, Site, distinct_responses, set};
 
 /// Loads rules on every host.
 fn filter(site: &Site, rules: &str) {
     for host in &site.lab.hosts {
-        exec(&host.space, "nft", rules);
+        exec(&host.netns, "nft", rules);
     }
 }
 
@@ -23,15 +23,15 @@ fn check(site: &Site) {
     let receiver = &site.lab.hosts[2];
     let vip = site.overlay.ip(100);
     let container = &site.containers[0];
-    let inner = said(DRAWS, || hear(container, vip, 8080));
+    let inner = distinct_responses(SAMPLE_CALLS, || read_response(container, vip, 8080));
     assert_eq!(inner, set(&["b 10.0.1.11", "c 10.0.1.11"]));
-    let direct = hear(container, site.overlay.ip(21), 8080);
+    let direct = read_response(container, site.overlay.ip(21), 8080);
     assert_eq!(direct, "c 10.0.1.11");
     for (to, client) in [
         (IpAddr::from(receiver.address), "192.168.77.99"),
         (receiver.address6.into(), "fd77::63"),
     ] {
-        let outer = said(DRAWS, || hear(&outside, to, 80));
+        let outer = distinct_responses(SAMPLE_CALLS, || read_response(&outside, to, 80));
         let both = ["b", "c"].map(|name| format!("{name} {client}"));
         assert_eq!(outer, both.into(), "{to}");
     }
@@ -55,9 +55,9 @@ fn apply(site: &mut Site) {
 }
 
 /// Returns whether the resolver at `gateway` accepts connections.
-fn asks(space: &str, gateway: Ipv4Addr) -> bool {
+fn resolver_accepts(netns: &str, gateway: Ipv4Addr) -> bool {
     let resolver = SocketAddr::from((gateway, 53));
-    inside(space, || {
+    inside(netns, || {
         TcpStream::connect_timeout(&resolver, WAIT_LIMIT).is_ok()
     })
 }
@@ -65,7 +65,7 @@ fn asks(space: &str, gateway: Ipv4Addr) -> bool {
 /// An engine with the nftables backend accepts everything for an unprotected bridge, so swarmr's
 /// rules must protect it.
 #[test]
-fn an_engine_with_tables_of_its_own_lets_through_what_is_balanced() {
+fn balanced_traffic_passes_the_engine_nftables_tables() {
     let (mut site, _servers) = site();
     let bridge = site.overlay.bridge();
     for family in ["ip", "ip6"] {
@@ -110,13 +110,13 @@ fn a_host_that_drops_by_iptables_is_opened_for_our_bridges_alone() {
                 "-A ufw-before-input -p udp --dport 4789 -j ACCEPT",
                 &format!("-A ufw-before-input -p {icmp} -j ACCEPT"),
             ] {
-                exec(&host.space, program, rule);
+                exec(&host.netns, program, rule);
             }
         }
     }
     let rules = |site: &Site| {
         let hosts = site.lab.hosts.iter();
-        let rules = hosts.map(|host| exec(&host.space, "iptables", "-S"));
+        let rules = hosts.map(|host| exec(&host.netns, "iptables", "-S"));
         rules.collect::<Vec<_>>()
     };
     let before = rules(&site);
@@ -124,22 +124,22 @@ fn a_host_that_drops_by_iptables_is_opened_for_our_bridges_alone() {
     check(&site);
     // The resolver is reachable, and nothing else on the host is.
     let container = &site.containers[0];
-    assert!(asks(container, site.overlay.ip(1)));
-    let _own = Server::start(&site.lab.hosts[0].space, 9100, "host");
+    assert!(resolver_accepts(container, site.overlay.ip(1)));
+    let _own = Server::start(&site.lab.hosts[0].netns, 9100, "host");
     assert_unreachable(container, site.lab.hosts[0].address, 9100);
     // Host access does not open the host's firewall. The operator has to.
     let mut relayed = site.port(81, &[12]);
     relayed.proxy = Some(ProxyProtocol::V1);
-    let mut want = site.want(0, &[site.vip(&[12])], &[relayed]);
-    want.balance.host_access = true;
-    site.lab.hosts[0].apply(want);
+    let mut desired = site.desired(0, &[site.vip(&[12])], &[relayed]);
+    desired.balance.host_access = true;
+    site.lab.hosts[0].apply(desired);
     let host = &site.lab.hosts[0];
     let probe = |port, is_open| Probe::new(container, Kind::Tcp, (host.address, port), is_open);
     reach::check(&[probe(81, true), probe(9100, false)]);
     let allow = "-A ufw-before-input -p tcp --dport 9100 -j ACCEPT";
-    exec(&host.space, "iptables", allow);
+    exec(&host.netns, "iptables", allow);
     reach::check(&[probe(9100, true)]);
-    exec(&host.space, "iptables", &allow.replace("-A", "-D"));
+    exec(&host.netns, "iptables", &allow.replace("-A", "-D"));
     assert_eq!(site.lab.hosts[0].compare(), [""; 0]);
     assert_ne!(rules(&site), before);
     for host in &mut site.lab.hosts {
@@ -165,18 +165,18 @@ fn dropping_table_is_reported_with_the_fix() {
     let vips = [site.vip(&[12, 21])];
     let ports = [site.port(80, &[12, 21])];
     for host in 0..3 {
-        let want = site.want(host, &vips, &ports);
-        let problems = site.lab.hosts[host].try_apply(want);
+        let desired = site.desired(host, &vips, &ports);
+        let problems = site.lab.hosts[host].try_apply(desired);
         assert_eq!(problems.len(), 2, "{problems:?}");
         for problem in problems {
             let (_, commands) = problem.split_once("allow it with ").unwrap();
             for command in commands.split(" && ") {
                 let rule = command.strip_prefix("nft ").unwrap().replace('\'', "");
-                exec(&site.lab.hosts[host].space, "nft", &rule);
+                exec(&site.lab.hosts[host].netns, "nft", &rule);
             }
         }
         site.lab.hosts[host].reconcile();
     }
     check(&site);
-    assert!(asks(&site.containers[0], site.overlay.ip(1)));
+    assert!(resolver_accepts(&site.containers[0], site.overlay.ip(1)));
 }

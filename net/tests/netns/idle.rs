@@ -12,8 +12,8 @@ const DAY_S: u64 = 24 * 3600;
 
 /// Returns the remaining conntrack timeouts, in seconds, of a host's established connections to
 /// `port`. Lines are `ipv4 2 tcp 6 SECONDS STATE src=… dport=…`.
-fn remembered(space: &str, port: u16) -> Vec<u64> {
-    let table = exec(space, "cat", "/proc/net/nf_conntrack");
+fn conntrack_timeouts(netns: &str, port: u16) -> Vec<u64> {
+    let table = exec(netns, "cat", "/proc/net/nf_conntrack");
     let port = format!("dport={port} ");
     let lines = table.lines().filter(|line| line.contains(&port));
     let open = lines.filter(|line| line.contains(" ESTABLISHED "));
@@ -22,25 +22,25 @@ fn remembered(space: &str, port: u16) -> Vec<u64> {
 }
 
 #[test]
-fn an_idle_connection_is_known_for_days_on_every_host_that_it_passes() {
+fn idle_connection_stays_in_conntrack_for_days_on_every_host() {
     let mut site = Site::new();
     let server = inside(&site.containers[2], || {
         TcpListener::bind("0.0.0.0:8080").unwrap()
     });
-    let mut told = site.port(81, &[21]);
-    told.proxy = Some(ProxyProtocol::V1);
-    site.apply(&[site.vip(&[21])], &[site.port(80, &[21]), told]);
+    let mut proxied = site.port(81, &[21]);
+    proxied.proxy = Some(ProxyProtocol::V1);
+    site.apply(&[site.vip(&[21])], &[site.port(80, &[21]), proxied]);
     let receiver = &site.lab.hosts[2];
-    let serving = &site.lab.hosts[1].space;
-    let open = |space: &str, to: Ipv4Addr, port: u16| {
-        let client = inside(space, || TcpStream::connect(SocketAddr::from((to, port))));
+    let serving = &site.lab.hosts[1].netns;
+    let open = |netns: &str, to: Ipv4Addr, port: u16| {
+        let client = inside(netns, || TcpStream::connect(SocketAddr::from((to, port))));
         (client.unwrap(), server.accept().unwrap().0)
     };
     let outside = site.lab.outside();
     let mut balanced = open(&outside, receiver.address, 80);
-    for (space, port) in [(&receiver.space, 80), (serving, 8080)] {
+    for (netns, port) in [(&receiver.netns, 80), (serving, 8080)] {
         WAIT.block_until("the conntrack entry has a timeout of days", || {
-            let left = remembered(space, port);
+            let left = conntrack_timeouts(netns, port);
             !left.is_empty() && left.iter().all(|left| *left > DAY_S)
         });
     }
@@ -48,10 +48,10 @@ fn an_idle_connection_is_known_for_days_on_every_host_that_it_passes() {
     let mut relayed = open(&outside, receiver.address, 81);
     for port in [81, 8080] {
         WAIT.block_until("both conntrack entries have a timeout of days", || {
-            let left = remembered(&receiver.space, port);
+            let left = conntrack_timeouts(&receiver.netns, port);
             !left.is_empty() && left.iter().all(|left| *left > DAY_S)
         });
-        let sockets = exec(&receiver.space, "ss", "-tnoH state established");
+        let sockets = exec(&receiver.netns, "ss", "-tnoH state established");
         let half = |line: &&str| line.contains(&format!(":{port} "));
         let half = sockets.lines().find(half);
         assert!(half.is_some_and(|it| it.contains("keepalive")), "{sockets}");

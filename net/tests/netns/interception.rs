@@ -10,8 +10,10 @@ use net::datapath::DesiredState;
 use net::dns::LISTEN_PORT;
 
 use crate::lab::{Lab, WAIT, WAIT_LIMIT, exec, inside, ip};
-use crate::names::{addresses, ask, ask_tcp, code, mock_resolver, outside_address, question, site};
-use crate::wants::{Overlay, want};
+use crate::names::{
+    addresses, ask, code, mock_resolver, outside_address, query_tcp, question, site,
+};
+use crate::wants::{Overlay, desired};
 
 const EMBEDDED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// The mock engine's answer for every name.
@@ -19,15 +21,15 @@ const FROM_ENGINE: Ipv4Addr = outside_address(11);
 
 /// A network namespace with a process in it. The process exits when this is dropped.
 struct Container {
-    space: String,
+    netns: String,
     process: Child,
 }
 
 impl Container {
     /// With an embedded resolver behind NAT rules like the engine's.
     fn start(lab: &mut Lab, ports: &[(&str, Ipv4Addr)]) -> Self {
-        let space = lab.add_container(0, ports);
-        mock_resolver(&space, SocketAddr::from((EMBEDDED, 40053)), 11);
+        let netns = lab.add_container(0, ports);
+        mock_resolver(&netns, SocketAddr::from((EMBEDDED, 40053)), 11);
         for protocol in ["udp", "tcp"] {
             for rule in [
                 format!(
@@ -35,15 +37,15 @@ impl Container {
                 ),
                 format!("POSTROUTING -s {EMBEDDED} -p {protocol} --sport 40053 -j SNAT --to :53"),
             ] {
-                exec(&space, "iptables", &format!("-t nat -A {rule}"));
+                exec(&netns, "iptables", &format!("-t nat -A {rule}"));
             }
         }
-        Self::in_namespace(space)
+        Self::in_namespace(netns)
     }
 
-    fn in_namespace(space: String) -> Self {
+    fn in_namespace(netns: String) -> Self {
         let mut process = Command::new("ip")
-            .args(["netns", "exec", &space, "sh", "-c", "echo; exec cat"])
+            .args(["netns", "exec", &netns, "sh", "-c", "echo; exec cat"])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -54,22 +56,22 @@ impl Container {
             .unwrap()
             .read_exact(&mut [0])
             .unwrap();
-        Self { space, process }
+        Self { netns, process }
     }
 
     /// The addresses of `name`, which must be the same over UDP and TCP.
     fn resolve(&self, name: &str) -> Vec<Ipv4Addr> {
-        let found = addresses(&ask(&self.space, EMBEDDED, name, RecordType::A));
-        assert_eq!(addresses(&ask_tcp(&self.space, EMBEDDED, name)), found);
+        let found = addresses(&ask(&self.netns, EMBEDDED, name, RecordType::A));
+        assert_eq!(addresses(&query_tcp(&self.netns, EMBEDDED, name)), found);
         found
     }
 
     fn has_rules(&self) -> bool {
-        exec(&self.space, "nft", "list tables").contains("swarmr_dns")
+        exec(&self.netns, "nft", "list tables").contains("swarmr_dns")
     }
 
     fn has_listener(&self) -> bool {
-        inside(&self.space, || {
+        inside(&self.netns, || {
             UdpSocket::bind((EMBEDDED, LISTEN_PORT)).is_err()
         })
     }
@@ -83,12 +85,12 @@ impl Drop for Container {
 }
 
 fn intercepting(overlays: [&Overlay; 2], targets: &[(Ipv4Addr, &Container)]) -> DesiredState {
-    let mut want = want(&overlays.map(Clone::clone), 0, 1);
+    let mut desired = desired(&overlays.map(Clone::clone), 0, 1);
     for (address, container) in targets {
-        let client = want.dns.clients.entry(*address).or_default();
+        let client = desired.dns.clients.entry(*address).or_default();
         client.intercept = Some(container.process.id().into());
     }
-    want
+    desired
 }
 
 #[test]
@@ -104,7 +106,7 @@ fn overlay_names_come_first_and_the_engine_answers_the_rest() {
     lab.hosts[0].apply(intercepting(overlays, &[(open.ip(11), &container)]));
     assert_eq!(container.resolve("web."), [open.ip(100)]);
     assert_eq!(container.resolve("example.com."), [FROM_ENGINE]);
-    let missing = ask(&container.space, EMBEDDED, "missing.", RecordType::A);
+    let missing = ask(&container.netns, EMBEDDED, "missing.", RecordType::A);
     assert_eq!(
         (code(&missing), missing.authorities.len()),
         (ResponseCode::NXDomain, 1)
@@ -113,7 +115,7 @@ fn overlay_names_come_first_and_the_engine_answers_the_rest() {
     // The entry moves to the container's other address, on an internal network.
     lab.hosts[0].apply(intercepting(overlays, &[(closed.ip(11), &container)]));
     WAIT.block_until("the first listener is closed", || {
-        exec(&container.space, "ss", "-Hlun")
+        exec(&container.netns, "ss", "-Hlun")
             .matches(&format!(":{LISTEN_PORT}"))
             .count()
             == 1
@@ -131,17 +133,17 @@ fn overlay_names_come_first_and_the_engine_answers_the_rest() {
 fn rules_outlive_the_resolver_and_follow_the_pid() {
     let (mut lab, open, closed) = site(&[]);
     let first = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
-    let want = intercepting([&open, &closed], &[(open.ip(11), &first)]);
-    lab.hosts[0].apply(want.clone());
+    let desired = intercepting([&open, &closed], &[(open.ip(11), &first)]);
+    lab.hosts[0].apply(desired.clone());
     lab.hosts[0].stop();
     WAIT.block_until("the listener is closed", || !first.has_listener());
     assert!(first.has_rules());
-    lab.hosts[0].apply(want);
+    lab.hosts[0].apply(desired);
     assert_eq!(first.resolve("web."), [open.ip(100)]);
 
     let second = Container::start(&mut lab, &[("dpbr1", open.ip(12))]);
     ip(
-        &second.space,
+        &second.netns,
         &format!("addr add {}/32 dev lo", open.ip(11)),
     );
     lab.hosts[0].apply(intercepting([&open, &closed], &[(open.ip(11), &second)]));
@@ -152,7 +154,7 @@ fn rules_outlive_the_resolver_and_follow_the_pid() {
 #[test]
 fn wrong_namespaces_are_left_alone_and_failures_are_retried() {
     let (mut lab, open, closed) = site(&[]);
-    let on_host = Container::in_namespace(lab.hosts[0].space.clone());
+    let on_host = Container::in_namespace(lab.hosts[0].netns.clone());
     let unrelated = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
     let good = Container::start(&mut lab, &[("dpbr1", open.ip(12))]);
     let targets = [
@@ -160,18 +162,23 @@ fn wrong_namespaces_are_left_alone_and_failures_are_retried() {
         (open.ip(13), &unrelated),
         (open.ip(12), &good),
     ];
-    let mut want = intercepting([&open, &closed], &targets);
+    let mut desired = intercepting([&open, &closed], &targets);
     // No process has this pid.
-    want.dns.clients.entry(open.ip(14)).or_default().intercept = Some(i64::MAX);
-    lab.hosts[0].apply(want.clone());
+    desired
+        .dns
+        .clients
+        .entry(open.ip(14))
+        .or_default()
+        .intercept = Some(i64::MAX);
+    lab.hosts[0].apply(desired.clone());
     assert!(!on_host.has_rules() && !unrelated.has_rules());
     assert_eq!(good.resolve("web."), [open.ip(100)]);
 
     ip(
-        &unrelated.space,
+        &unrelated.netns,
         &format!("addr add {}/24 dev eth0", open.ip(13)),
     );
-    lab.hosts[0].apply(want);
+    lab.hosts[0].apply(desired);
     assert_eq!(unrelated.resolve("web."), [open.ip(100)]);
 }
 
@@ -179,7 +186,7 @@ fn wrong_namespaces_are_left_alone_and_failures_are_retried() {
 fn a_client_that_reuses_its_source_port_follows_the_rules() {
     let (mut lab, open, closed) = site(&[]);
     let container = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
-    let socket = inside(&container.space, || UdpSocket::bind("127.0.0.1:0").unwrap());
+    let socket = inside(&container.netns, || UdpSocket::bind("127.0.0.1:0").unwrap());
     socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let resolve = || {
         socket
@@ -203,9 +210,9 @@ fn a_hidden_name_goes_to_the_upstream_servers_instead_of_the_engine() {
     let (mut lab, open, closed) = site(&[upstream]);
     mock_resolver(&lab.outside(), upstream, 7);
     let container = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
-    let mut want = intercepting([&open, &closed], &[(open.ip(11), &container)]);
-    want.dns.networks[0].namespaces.hidden = ["api.example.com".to_owned()].into();
-    lab.hosts[0].apply(want);
+    let mut desired = intercepting([&open, &closed], &[(open.ip(11), &container)]);
+    desired.dns.networks[0].namespaces.hidden = ["api.example.com".to_owned()].into();
+    lab.hosts[0].apply(desired);
     assert_eq!(container.resolve("API.example.com."), [outside_address(7)]);
     assert_eq!(container.resolve("www.example.com."), [FROM_ENGINE]);
 }

@@ -6,10 +6,10 @@ use std::thread;
 use net::balance::Protocol;
 
 use crate::containers::{
-    Datagrams, Knock, Load, Server, assert_unreachable, call, hear, start_udp,
+    Datagrams, Load, PendingConnection, Server, assert_unreachable, call, read_response, start_udp,
 };
 use crate::lab::{exec, inside, ip};
-use crate::site::{DRAWS, Site, said, set};
+use crate::site::{SAMPLE_CALLS, Site, distinct_responses, set};
 use crate::wants::published;
 
 const CLIENT: &str = "fd77::63";
@@ -21,14 +21,14 @@ fn a_service_address_reaches_every_backend_with_the_callers_address() {
     site.apply(&[site.vip(&[12, 21])], &[]);
     let vip = site.overlay.ip6(100);
     let caller = site.containers[0].clone();
-    let replies = said(DRAWS, || hear(&caller, vip, 8080));
+    let replies = distinct_responses(SAMPLE_CALLS, || read_response(&caller, vip, 8080));
     assert_eq!(replies, set(&["b fd00:0:0:1::b", "c fd00:0:0:1::b"]));
     let caller = site.containers[2].clone();
-    let replies = said(DRAWS, || hear(&caller, vip, 8080));
+    let replies = distinct_responses(SAMPLE_CALLS, || read_response(&caller, vip, 8080));
     // A hairpin connection is masqueraded, so the container sees its host's address.
     assert_eq!(replies, set(&["b fd00:0:0:1::15", "c fd00:0:0:1::2"]));
     // Containers also reach each other directly.
-    let direct = hear(&caller, site.overlay.ip6(11), 8080);
+    let direct = read_response(&caller, site.overlay.ip6(11), 8080);
     assert_eq!(direct, "a fd00:0:0:1::15");
 }
 
@@ -40,7 +40,7 @@ fn a_published_port_answers_on_every_host_and_sees_the_client() {
     let outside = site.lab.outside();
     for host in 0..3 {
         let address = site.lab.hosts[host].address6;
-        let replies = said(DRAWS, || hear(&outside, address, 80));
+        let replies = distinct_responses(SAMPLE_CALLS, || read_response(&outside, address, 80));
         let both = [format!("a {CLIENT}"), format!("c {CLIENT}")];
         assert_eq!(replies, both.into_iter().collect(), "host {host}");
     }
@@ -52,17 +52,21 @@ fn a_published_port_answers_on_the_host_itself() {
     let _servers = site.serve();
     site.apply(&[site.vip(&[11, 21])], &[site.port(80, &[11, 21])]);
     for host in 0..3 {
-        let space = &site.lab.hosts[host].space;
+        let netns = &site.lab.hosts[host].netns;
         let own = site.lab.hosts[host].address6;
         let both = |seen: &str| set(&[&format!("a {seen}"), &format!("c {seen}")]);
-        let direct = said(DRAWS, || hear(space, own, 80));
+        let direct = distinct_responses(SAMPLE_CALLS, || read_response(netns, own, 80));
         assert_eq!(direct, both(&own.to_string()), "own address on host {host}");
         let gateway = format!("fd00:0:0:1::{}", host + 1);
-        let service = said(DRAWS, || hear(space, site.overlay.ip6(100), 8080));
+        let service = distinct_responses(SAMPLE_CALLS, || {
+            read_response(netns, site.overlay.ip6(100), 8080)
+        });
         assert_eq!(service, both(&gateway), "service address on host {host}");
         // Connections to the loopback address are relayed over IPv4.
         let gateway = format!("10.0.1.{}", host + 1);
-        let relayed = said(DRAWS, || hear(space, Ipv6Addr::LOCALHOST, 80));
+        let relayed = distinct_responses(SAMPLE_CALLS, || {
+            read_response(netns, Ipv6Addr::LOCALHOST, 80)
+        });
         assert_eq!(relayed, both(&gateway), "::1 on host {host}");
     }
 }
@@ -74,11 +78,11 @@ fn a_container_reaches_a_published_port_and_its_own_service() {
     site.apply(&[site.vip(&[11])], &[site.port(80, &[11])]);
     let host = site.lab.hosts[0].address6;
     let caller = &site.containers[1];
-    assert_eq!(hear(caller, host, 80), "a fd00:0:0:1::c");
+    assert_eq!(read_response(caller, host, 80), "a fd00:0:0:1::c");
     let own = &site.containers[0];
     let vip = site.overlay.ip6(100);
-    assert_eq!(hear(own, vip, 8080), "a fd00:0:0:1::1");
-    assert_eq!(hear(own, host, 80), "a fd00:0:0:1::1");
+    assert_eq!(read_response(own, vip, 8080), "a fd00:0:0:1::1");
+    assert_eq!(read_response(own, host, 80), "a fd00:0:0:1::1");
 }
 
 #[test]
@@ -132,11 +136,11 @@ fn client_of_an_unresponsive_backend_is_served_by_another() {
     site.held = vec![12, 21];
     site.apply(&[site.vip(&[21])], &[site.port(80, &[21])]);
     ip(&site.containers[2], "link set eth0 down");
-    let outer = Knock::begin(&site.lab.outside(), site.lab.hosts[2].address6, 80);
-    let inner = Knock::begin(&site.containers[0], site.overlay.ip6(100), 8080);
+    let outer = PendingConnection::begin(&site.lab.outside(), site.lab.hosts[2].address6, 80);
+    let inner = PendingConnection::begin(&site.containers[0], site.overlay.ip6(100), 8080);
     site.apply(&[site.vip(&[12])], &[site.port(80, &[12])]);
-    assert_eq!(outer.hear().unwrap(), format!("b {CLIENT}"));
-    assert_eq!(inner.hear().unwrap(), "b fd00:0:0:1::b");
+    assert_eq!(outer.read_response().unwrap(), format!("b {CLIENT}"));
+    assert_eq!(inner.read_response().unwrap(), "b fd00:0:0:1::b");
 }
 
 #[test]
@@ -151,8 +155,11 @@ fn udp_flow_moves_when_its_backend_is_released() {
     let flow = Datagrams::new(&site.lab.outside(), host, 9000);
     assert_eq!(flow.ask().unwrap(), format!("b {CLIENT}"));
     // IPv6 routers do not fragment, so the first attempt teaches the sender the path MTU.
-    let _told = flow.ask_long(5000);
-    assert_eq!(flow.ask_long(5000).unwrap(), format!("b {CLIENT}"));
+    let _response = flow.request_with_length(5000);
+    assert_eq!(
+        flow.request_with_length(5000).unwrap(),
+        format!("b {CLIENT}")
+    );
     site.held = vec![21];
     site.apply(&[], &[at(21)]);
     assert_eq!(flow.ask().unwrap(), format!("c {CLIENT}"));
@@ -163,23 +170,27 @@ fn only_balanced_traffic_passes_the_engine_filter() {
     let mut site = Site::dual();
     let _servers = site.serve();
     for host in &site.lab.hosts {
-        exec(&host.space, "ip6tables", "-N DOCKER-USER");
-        exec(&host.space, "ip6tables", "-A FORWARD -j DOCKER-USER");
-        exec(&host.space, "ip6tables", "-P FORWARD DROP");
+        exec(&host.netns, "ip6tables", "-N DOCKER-USER");
+        exec(&host.netns, "ip6tables", "-A FORWARD -j DOCKER-USER");
+        exec(&host.netns, "ip6tables", "-P FORWARD DROP");
     }
     site.apply(&[site.vip(&[12, 21])], &[site.port(80, &[12, 21])]);
     let outside = site.lab.outside();
     let vip = site.overlay.ip6(100);
-    let inner = said(DRAWS, || hear(&site.containers[0], vip, 8080));
+    let inner = distinct_responses(SAMPLE_CALLS, || {
+        read_response(&site.containers[0], vip, 8080)
+    });
     assert_eq!(inner, set(&["b fd00:0:0:1::b", "c fd00:0:0:1::b"]));
-    let outer = said(DRAWS, || hear(&outside, site.lab.hosts[2].address6, 80));
+    let outer = distinct_responses(SAMPLE_CALLS, || {
+        read_response(&outside, site.lab.hosts[2].address6, 80)
+    });
     assert_eq!(outer, set(&["b fd77::63", "c fd77::63"]));
     let route = "-6 route add fd00:0:0:1::/64 via fd77::1";
     ip(&outside, route);
     assert_unreachable(&outside, site.overlay.ip6(11), 8080);
     for host in 0..3 {
         site.lab.hosts[host].remove();
-        let rules = exec(&site.lab.hosts[host].space, "ip6tables", "-S DOCKER-USER");
+        let rules = exec(&site.lab.hosts[host].netns, "ip6tables", "-S DOCKER-USER");
         assert_eq!(rules, "-N DOCKER-USER\n");
     }
 }
@@ -195,7 +206,9 @@ fn outside_clients_cannot_bypass_the_balancer() {
     for last in [11, 21] {
         assert_unreachable(&outside, site.overlay.ip6(last), 8080);
     }
-    let replies = said(DRAWS, || hear(&outside, site.lab.hosts[0].address6, 80));
+    let replies = distinct_responses(SAMPLE_CALLS, || {
+        read_response(&outside, site.lab.hosts[0].address6, 80)
+    });
     assert_eq!(replies.len(), 2);
 }
 
@@ -204,14 +217,14 @@ fn containers_reach_nothing_of_their_host_and_the_outside_by_its_address() {
     let mut site = Site::dual();
     site.apply(&[], &[]);
     let host = &site.lab.hosts[0];
-    let _host = Server::start(&host.space, 9100, "host");
+    let _host = Server::start(&host.netns, 9100, "host");
     let caller = &site.containers[0];
     assert_unreachable(caller, host.address6, 9100);
     assert_unreachable(caller, site.overlay.ip6(1), 9100);
     let outside = site.lab.outside();
     let _outside = Server::start(&outside, 9100, "outside");
     let client: Ipv6Addr = CLIENT.parse().unwrap();
-    assert_eq!(hear(caller, client, 9100), "outside fd77::1");
+    assert_eq!(read_response(caller, client, 9100), "outside fd77::1");
 }
 
 #[test]

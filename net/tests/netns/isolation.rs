@@ -76,18 +76,18 @@ fn destination(nodes: &Nodes, name: &str) -> (Vec<IpAddr>, u16, &'static [Kind])
     }
 }
 
-fn probes(nodes: &Nodes, space: &str, name: &str, is_open: bool) -> Vec<Probe> {
+fn probes(nodes: &Nodes, netns: &str, name: &str, is_open: bool) -> Vec<Probe> {
     let (addresses, port, kinds) = destination(nodes, name);
     let each = addresses.iter().flat_map(|address| {
-        let probe = |kind: &Kind| Probe::new(space, *kind, (*address, port), is_open);
+        let probe = |kind: &Kind| Probe::new(netns, *kind, (*address, port), is_open);
         kinds.iter().map(probe).collect::<Vec<_>>()
     });
     each.collect()
 }
 
-fn serve(space: &str, port: u16) -> Server {
-    start_sink(space, "::", port);
-    Server::start(space, port, "server")
+fn serve(netns: &str, port: u16) -> Server {
+    start_sink(netns, "::", port);
+    Server::start(netns, port, "server")
 }
 
 /// The sources, in the order of the columns.
@@ -102,18 +102,18 @@ fn add_sources(nodes: &mut Nodes) -> [String; 7] {
         nodes.lab.outside(),
     ];
     let [gateway, gateway6] = nodes.on(APP, 1);
-    for (space, [router, router6]) in [
+    for (netns, [router, router6]) in [
         (&sources[2], [gateway, gateway6]),
         (&sources[6], nodes.node(0)),
     ] {
-        ip(space, &format!("route replace default via {router}"));
-        ip(space, &format!("-6 route replace default via {router6}"));
+        ip(netns, &format!("route replace default via {router}"));
+        ip(netns, &format!("-6 route replace default via {router6}"));
     }
-    for space in &sources {
+    for netns in &sources {
         // Loopback addresses leave by the default route.
-        ip(space, "addr flush dev lo");
-        exec(space, "sysctl", "-qw net.ipv4.conf.all.route_localnet=1");
-        inside(space, || {
+        ip(netns, "addr flush dev lo");
+        exec(netns, "sysctl", "-qw net.ipv4.conf.all.route_localnet=1");
+        inside(netns, || {
             std::fs::write("/proc/sys/net/ipv4/ping_group_range", "0 0").unwrap();
         });
     }
@@ -121,10 +121,10 @@ fn add_sources(nodes: &mut Nodes) -> [String; 7] {
 }
 
 /// The engine's source NAT for its default bridge. It filters nothing.
-fn masquerade_docker0(space: &str) {
+fn masquerade_docker0(netns: &str) {
     for (program, subnet) in [("iptables", "172.17.0.0/24"), ("ip6tables", "fd17::/64")] {
         let rule = format!("-t nat -A POSTROUTING -s {subnet} ! -o docker0 -j MASQUERADE");
-        exec(space, program, &rule);
+        exec(netns, program, &rule);
     }
 }
 
@@ -132,7 +132,7 @@ fn check_matrix(host_access: bool) {
     let mut nodes = Nodes::new();
     let tasks = [APP, INTERNAL].map(|network| nodes.add_task(0, &[network], 11));
     let sources = add_sources(&mut nodes);
-    let hosts = [0, 1].map(|host| nodes.lab.hosts[host].space.clone());
+    let hosts = [0, 1].map(|host| nodes.lab.hosts[host].netns.clone());
     let mut servers = Vec::from(tasks.each_ref().map(|task| serve(task, 8080)));
     servers.push(serve(&nodes.lab.outside(), 9100));
     start_sink(&sources[1], "::", 8080);
@@ -143,16 +143,16 @@ fn check_matrix(host_access: bool) {
     }
     let vips = [APP, INTERNAL].map(|network| vip(&nodes.overlays[network], 100, &[11]));
     let ports = [Protocol::Tcp, Protocol::Udp].map(|it| published(it, 80, &vips[0].backends));
-    nodes.apply(|want| {
-        want.balance.vips = vips.to_vec();
-        want.balance.published = ports.to_vec();
-        want.balance.host_access = host_access;
+    nodes.apply(|desired| {
+        desired.balance.vips = vips.to_vec();
+        desired.balance.published = ports.to_vec();
+        desired.balance.host_access = host_access;
     });
     let mut all = Vec::new();
     for (name, row) in MATRIX {
-        for ((column, space), cell) in (1..).zip(&sources).zip(row.chars()) {
+        for ((column, netns), cell) in (1..).zip(&sources).zip(row.chars()) {
             let is_open = cell == '+' || cell == 'h' && host_access;
-            all.extend(probes(&nodes, space, name, is_open).into_iter().map(|it| {
+            all.extend(probes(&nodes, netns, name, is_open).into_iter().map(|it| {
                 let name = format!("source {column} to {name}");
                 Probe { name, ..it }
             }));
@@ -189,28 +189,28 @@ fn containers_cannot_inject_by_a_forged_source_or_an_unknown_node_address() {
     start_sink(&task, "::", 8080);
     let local = [nodes.add_task(0, &[OTHER], 12), nodes.add_plain()];
     let remote = nodes.add_task(1, &[OTHER], 21);
-    nodes.apply(|want| {
-        for network in &mut want.overlay.networks {
+    nodes.apply(|desired| {
+        for network in &mut desired.overlay.networks {
             network.underlay = None;
         }
     });
     let [first, second] = [0, 1].map(|host| &nodes.lab.hosts[host]);
     let unknown = Ipv4Addr::new(192, 168, 77, 50);
-    ip(&first.space, &format!("addr add {unknown}/24 dev eth0"));
+    ip(&first.netns, &format!("addr add {unknown}/24 dev eth0"));
     exec(
-        &first.space,
+        &first.netns,
         "sysctl",
         "-qw net.ipv4.conf.docker0.rp_filter=2",
     );
     let mut probes = vec![
-        Probe::new(&second.space, Kind::Vxlan(11), (unknown, 4789), true),
+        Probe::new(&second.netns, Kind::Vxlan(11), (unknown, 4789), true),
         Probe::new(&remote, Kind::Vxlan(11), (unknown, 4789), false),
     ];
-    for space in &local {
-        ip(space, &format!("addr add {}/32 dev lo", second.address));
+    for netns in &local {
+        ip(netns, &format!("addr add {}/32 dev lo", second.address));
         probes.extend([first.address, Ipv4Addr::BROADCAST].map(|to| Probe {
             from: Some(second.address.into()),
-            ..Probe::new(space, Kind::Vxlan(11), (to, 4789), false)
+            ..Probe::new(netns, Kind::Vxlan(11), (to, 4789), false)
         }));
     }
     check(&probes);
@@ -224,22 +224,22 @@ fn containers_cannot_inject_on_a_host_that_untracks_the_vxlan_port() {
     start_sink(&task, "::", 8080);
     let members = [nodes.add_task(0, &[APP], 12), nodes.add_task(1, &[APP], 21)];
     let service = vip(&nodes.overlays[APP], 100, &[]);
-    nodes.apply(|want| {
-        want.balance.vips = vec![service.clone()];
-        for network in &mut want.overlay.networks {
+    nodes.apply(|desired| {
+        desired.balance.vips = vec![service.clone()];
+        for network in &mut desired.overlay.networks {
             network.underlay = None;
         }
     });
     let [first, second] = [0, 1].map(|host| &nodes.lab.hosts[host]);
     for host in [first, second] {
         let rule = "-t raw -A PREROUTING -p udp --dport 4789 -j CT --notrack";
-        exec(&host.space, "iptables", rule);
+        exec(&host.netns, "iptables", rule);
     }
-    let probe = |space, to, is_open| Probe::new(space, Kind::Vxlan(11), (to, 4789), is_open);
-    let mut probes = vec![probe(&second.space, first.address, true)];
-    for space in &members {
+    let probe = |netns, to, is_open| Probe::new(netns, Kind::Vxlan(11), (to, 4789), is_open);
+    let mut probes = vec![probe(&second.netns, first.address, true)];
+    for netns in &members {
         let targets = [first.address, nodes.overlays[APP].ip(1), service.address];
-        probes.extend(targets.map(|to| probe(space, to, false)));
+        probes.extend(targets.map(|to| probe(netns, to, false)));
     }
     check(&probes);
 }

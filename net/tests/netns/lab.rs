@@ -25,13 +25,13 @@ static LABS: AtomicU32 = AtomicU32::new(0);
 /// A set of hosts on one switch.
 pub(crate) struct Lab {
     prefix: String,
-    spaces: Vec<String>,
+    namespaces: Vec<String>,
     pub(crate) hosts: Vec<Host>,
 }
 
 /// A host with its own data path.
 pub(crate) struct Host {
-    pub(crate) space: String,
+    pub(crate) netns: String,
     pub(crate) address: Ipv4Addr,
     pub(crate) address6: Ipv6Addr,
     runtime: Option<Runtime>,
@@ -61,10 +61,10 @@ impl Lab {
         let number = LABS.fetch_add(1, Ordering::Relaxed);
         let mut lab = Self {
             prefix: format!("dp{}-{number}", std::process::id()),
-            spaces: Vec::new(),
+            namespaces: Vec::new(),
             hosts: Vec::new(),
         };
-        let switch = lab.space("sw");
+        let switch = lab.netns("sw");
         ip(&switch, "link add sw type bridge");
         ip(&switch, "link set sw up");
         for last in (1..=hosts).chain([99]) {
@@ -72,23 +72,23 @@ impl Lab {
                 99 => "x".to_owned(),
                 host => format!("h{host}"),
             };
-            let space = lab.space(&name);
+            let netns = lab.netns(&name);
             let port = format!("v-{name}");
             run(
                 "ip",
-                &format!("link add {port} netns {switch} type veth peer name eth0 netns {space}"),
+                &format!("link add {port} netns {switch} type veth peer name eth0 netns {netns}"),
             );
             ip(&switch, &format!("link set {port} master sw up"));
-            ip(&space, &format!("addr add 192.168.77.{last}/24 dev eth0"));
+            ip(&netns, &format!("addr add 192.168.77.{last}/24 dev eth0"));
             let address6 = outer6(last);
-            ip(&space, &format!("addr add {address6}/64 dev eth0 nodad"));
-            ip(&space, "link set eth0 up");
+            ip(&netns, &format!("addr add {address6}/64 dev eth0 nodad"));
+            ip(&netns, "link set eth0 up");
             if last != 99 {
                 // As a container engine leaves it.
                 let forwarding = "-qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1";
-                exec(&space, "sysctl", forwarding);
+                exec(&netns, "sysctl", forwarding);
                 lab.hosts
-                    .push(Host::new(space, Ipv4Addr::new(192, 168, 77, last)));
+                    .push(Host::new(netns, Ipv4Addr::new(192, 168, 77, last)));
             }
         }
         lab
@@ -106,16 +106,16 @@ impl Lab {
 
     /// Creates a bridge, as a container engine does.
     pub(crate) fn add_bridge(&self, host: usize, bridge: &str, gateway: Ipv4Addr) {
-        let space = &self.hosts[host].space;
-        ip(space, &format!("link add {bridge} type bridge"));
-        ip(space, &format!("addr add {gateway}/24 dev {bridge}"));
-        ip(space, &format!("link set {bridge} up"));
+        let netns = &self.hosts[host].netns;
+        ip(netns, &format!("link add {bridge} type bridge"));
+        ip(netns, &format!("addr add {gateway}/24 dev {bridge}"));
+        ip(netns, &format!("link set {bridge} up"));
     }
 
     /// Gives a bridge its IPv6 address, as a container engine does.
     pub(crate) fn add_gateway6(&self, host: usize, bridge: &str, gateway: Ipv6Addr) {
-        let space = &self.hosts[host].space;
-        ip(space, &format!("addr add {gateway}/64 dev {bridge} nodad"));
+        let netns = &self.hosts[host].netns;
+        ip(netns, &format!("addr add {gateway}/64 dev {bridge} nodad"));
     }
 
     /// Gives a container its IPv6 address and default route.
@@ -126,42 +126,42 @@ impl Lab {
 
     /// Creates a container on a host. The first of `ports` carries its default route.
     pub(crate) fn add_container(&mut self, host: usize, ports: &[(&str, Ipv4Addr)]) -> String {
-        let space = self.space(&format!("c{}", self.spaces.len()));
+        let netns = self.netns(&format!("c{}", self.namespaces.len()));
         for (number, (bridge, address)) in ports.iter().enumerate() {
-            self.plug(host, bridge, &space, number, *address);
+            self.plug(host, bridge, &netns, number, *address);
         }
-        space
+        netns
     }
 
-    fn plug(&self, host: usize, bridge: &str, space: &str, number: usize, address: Ipv4Addr) {
-        let outer = &self.hosts[host].space;
+    fn plug(&self, host: usize, bridge: &str, netns: &str, number: usize, address: Ipv4Addr) {
+        let outer = &self.hosts[host].netns;
         let [a, b, c, d] = address.octets();
         let port = format!("v{a}.{b}.{c}.{d}");
         let inner = format!("eth{number}");
         run(
             "ip",
-            &format!("link add {port} netns {outer} type veth peer name {inner} netns {space}"),
+            &format!("link add {port} netns {outer} type veth peer name {inner} netns {netns}"),
         );
         let mac = net::overlay::mac_of(address);
         ip(
-            space,
+            netns,
             &format!("link set {inner} address {mac} mtu 1450 up"),
         );
-        ip(space, &format!("addr add {address}/24 dev {inner}"));
+        ip(netns, &format!("addr add {address}/24 dev {inner}"));
         if number == 0 {
             let host = u8::try_from(host).unwrap();
             let gateway = Ipv4Addr::new(a, b, c, 1 + host);
-            ip(space, &format!("route add default via {gateway}"));
+            ip(netns, &format!("route add default via {gateway}"));
         }
         ip(outer, &format!("link set {port} master {bridge} up"));
     }
 
-    fn space(&mut self, name: &str) -> String {
-        let space = format!("{}-{name}", self.prefix);
-        self.spaces.push(space.clone());
-        run("ip", &format!("netns add {space}"));
-        ip(&space, "link set lo up");
-        space
+    fn netns(&mut self, name: &str) -> String {
+        let netns = format!("{}-{name}", self.prefix);
+        self.namespaces.push(netns.clone());
+        run("ip", &format!("netns add {netns}"));
+        ip(&netns, "link set lo up");
+        netns
     }
 }
 
@@ -169,15 +169,15 @@ impl Drop for Lab {
     fn drop(&mut self) {
         // Drop the data paths first, because they hold sockets in the namespaces.
         self.hosts.clear();
-        for space in &self.spaces {
-            let _ = Command::new("ip").args(["netns", "del", space]).output();
+        for netns in &self.namespaces {
+            let _ = Command::new("ip").args(["netns", "del", netns]).output();
         }
     }
 }
 
 impl Host {
-    fn new(space: String, address: Ipv4Addr) -> Self {
-        let inside = space.clone();
+    fn new(netns: String, address: Ipv4Addr) -> Self {
+        let inside = netns.clone();
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .on_thread_start(move || enter(&inside))
@@ -185,7 +185,7 @@ impl Host {
             .build()
             .unwrap();
         Self {
-            space,
+            netns,
             address,
             address6: outer6(address.octets()[3]),
             runtime: Some(runtime),
@@ -200,20 +200,20 @@ impl Host {
         self.path = Some(path.unwrap());
     }
 
-    /// Applies `want` and returns the descriptions of the problems.
-    pub(crate) fn try_apply(&mut self, want: DesiredState) -> Vec<String> {
-        self.apply_timed(want).0
+    /// Applies `desired` and returns the descriptions of the problems.
+    pub(crate) fn try_apply(&mut self, desired: DesiredState) -> Vec<String> {
+        self.apply_timed(desired).0
     }
 
-    /// Like `try_apply`, and also returns how long it took until `want` was in effect.
-    fn apply_timed(&mut self, want: DesiredState) -> (Vec<String>, Duration) {
+    /// Like `try_apply`, and also returns how long it took until `desired` was in effect.
+    fn apply_timed(&mut self, desired: DesiredState) -> (Vec<String>, Duration) {
         if self.path.is_none() {
             self.start(&[]);
         }
         let path = self.path.take().unwrap();
         let (path, problems, time) = self.run(async move {
             let start = Instant::now();
-            let problems = path.apply(want).await.unwrap();
+            let problems = path.apply(desired).await.unwrap();
             let time = start.elapsed();
             path.settle().await.unwrap();
             (path, problems, time)
@@ -223,9 +223,9 @@ impl Host {
         (problems.collect(), time)
     }
 
-    /// Applies `want`, panicking on any problem. Returns how long it took until it was in effect.
-    pub(crate) fn apply(&mut self, want: DesiredState) -> Duration {
-        let (problems, time) = self.apply_timed(want);
+    /// Applies `desired`, panicking on any problem. Returns how long it took until it was in effect.
+    pub(crate) fn apply(&mut self, desired: DesiredState) -> Duration {
+        let (problems, time) = self.apply_timed(desired);
         assert!(problems.is_empty(), "{problems:?}");
         time
     }
@@ -305,7 +305,7 @@ impl Host {
         ]
         .map(|line| {
             let (program, arguments) = line.split_once(' ').unwrap();
-            exec(&self.space, program, arguments)
+            exec(&self.netns, program, arguments)
         })
         .join("---\n")
     }
@@ -334,16 +334,16 @@ pub(crate) fn outer6(last: u8) -> Ipv6Addr {
 }
 
 /// Moves the calling thread into a namespace.
-pub(crate) fn enter(space: &str) {
-    let file = File::open(format!("/run/netns/{space}")).unwrap();
+pub(crate) fn enter(netns: &str) {
+    let file = File::open(format!("/run/netns/{netns}")).unwrap();
     setns(file, CloneFlags::CLONE_NEWNET).unwrap();
 }
 
 /// Runs `work` in a namespace.
-pub(crate) fn inside<T: Send>(space: &str, work: impl FnOnce() -> T + Send) -> T {
+pub(crate) fn inside<T: Send>(netns: &str, work: impl FnOnce() -> T + Send) -> T {
     thread::scope(|scope| {
         let thread = scope.spawn(|| {
-            enter(space);
+            enter(netns);
             work()
         });
         match thread.join() {
@@ -354,13 +354,13 @@ pub(crate) fn inside<T: Send>(space: &str, work: impl FnOnce() -> T + Send) -> T
 }
 
 /// Runs `ip` in a namespace.
-pub(crate) fn ip(space: &str, arguments: &str) {
-    run("ip", &format!("-n {space} {arguments}"));
+pub(crate) fn ip(netns: &str, arguments: &str) {
+    run("ip", &format!("-n {netns} {arguments}"));
 }
 
 /// Runs a program in a namespace and returns its output.
-pub(crate) fn exec(space: &str, program: &str, arguments: &str) -> String {
-    run("ip", &format!("netns exec {space} {program} {arguments}"))
+pub(crate) fn exec(netns: &str, program: &str, arguments: &str) -> String {
+    run("ip", &format!("netns exec {netns} {program} {arguments}"))
 }
 
 fn run(program: &str, arguments: &str) -> String {

@@ -10,9 +10,9 @@ use hickory_proto::rr::{Name, RData, Record, RecordType};
 use net::balance::Protocol;
 use net::dns::StackNames;
 
-use crate::containers::{Server, hear};
+use crate::containers::{Server, read_response};
 use crate::lab::{Lab, WAIT, WAIT_LIMIT, inside};
-use crate::wants::{Overlay, published, vip, want};
+use crate::wants::{Overlay, desired, published, vip};
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
@@ -27,7 +27,7 @@ pub(crate) fn site(upstreams: &[SocketAddr]) -> (Lab, Overlay, Overlay) {
     lab.add_bridge(0, "dpbr1", open.ip(1));
     lab.add_bridge(0, "dpbr2", closed.ip(1));
     lab.hosts[0].start(upstreams);
-    lab.hosts[0].apply(want(&[open.clone(), closed.clone()], 0, 1));
+    lab.hosts[0].apply(desired(&[open.clone(), closed.clone()], 0, 1));
     (lab, open, closed)
 }
 
@@ -38,12 +38,12 @@ pub(crate) fn question(name: &str, kind: RecordType) -> Vec<u8> {
     message.to_vec().unwrap()
 }
 
-pub(crate) fn ask(space: &str, server: Ipv4Addr, name: &str, kind: RecordType) -> Message {
-    try_ask(space, server, &question(name, kind), DEADLINE).expect("a response")
+pub(crate) fn ask(netns: &str, server: Ipv4Addr, name: &str, kind: RecordType) -> Message {
+    try_query(netns, server, &question(name, kind), DEADLINE).expect("a response")
 }
 
-fn try_ask(space: &str, server: Ipv4Addr, query: &[u8], limit: Duration) -> Option<Message> {
-    inside(space, || {
+fn try_query(netns: &str, server: Ipv4Addr, query: &[u8], limit: Duration) -> Option<Message> {
+    inside(netns, || {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
         socket.set_read_timeout(Some(limit)).unwrap();
         socket.send_to(query, (server, 53)).unwrap();
@@ -53,9 +53,9 @@ fn try_ask(space: &str, server: Ipv4Addr, query: &[u8], limit: Duration) -> Opti
     })
 }
 
-pub(crate) fn ask_tcp(space: &str, server: Ipv4Addr, name: &str) -> Message {
+pub(crate) fn query_tcp(netns: &str, server: Ipv4Addr, name: &str) -> Message {
     let question = question(name, RecordType::A);
-    inside(space, || {
+    inside(netns, || {
         let address = SocketAddr::from((server, 53));
         let mut stream = TcpStream::connect_timeout(&address, DEADLINE).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
@@ -82,31 +82,31 @@ fn a_container_resolves_and_calls_a_service() {
     let caller = lab.add_container(0, &[("dpbr1", open.ip(11))]);
     let server = lab.add_container(0, &[("dpbr1", open.ip(12))]);
     let _server = Server::start(&server, 8080, "b");
-    let mut want = want(&[open.clone(), closed], 0, 1);
-    want.balance.vips = vec![vip(&open, 100, &[12])];
+    let mut desired = desired(&[open.clone(), closed], 0, 1);
+    desired.balance.vips = vec![vip(&open, 100, &[12])];
     // Publishing port 53 must not shadow the resolver.
     let backends = [open.ip(12)];
-    want.balance.published = vec![
+    desired.balance.published = vec![
         published(Protocol::Udp, 53, &backends),
         published(Protocol::Tcp, 53, &backends),
     ];
-    lab.hosts[0].apply(want);
+    lab.hosts[0].apply(desired);
     for name in ["web.", "WEB."] {
         let answer = ask(&caller, open.ip(1), name, RecordType::A);
         let [address] = addresses(&answer)[..] else {
             panic!("one address was expected");
         };
-        assert_eq!(hear(&caller, address, 8080), "b 10.0.1.11");
+        assert_eq!(read_response(&caller, address, 8080), "b 10.0.1.11");
         assert_eq!(answer.answers[0].ttl, 1);
     }
-    let over_tcp = ask_tcp(&caller, open.ip(1), "web.");
+    let over_tcp = query_tcp(&caller, open.ip(1), "web.");
     assert_eq!(addresses(&over_tcp), [open.ip(100)]);
-    let outside = hear(&lab.outside(), lab.hosts[0].address, 53);
+    let outside = read_response(&lab.outside(), lab.hosts[0].address, 53);
     assert_eq!(outside, "b 192.168.77.99");
 }
 
 #[test]
-fn all_addresses_of_a_name_come_first_in_turn() {
+fn dns_addresses_rotate_round_robin() {
     let (mut lab, open, _) = site(&[]);
     let caller = lab.add_container(0, &[("dpbr1", open.ip(11))]);
     let mut first: Vec<Ipv4Addr> = (0..3)
@@ -134,11 +134,11 @@ fn a_caller_on_two_networks_sees_both_and_others_see_their_own() {
     let (mut lab, open, closed) = site(&[]);
     let both = lab.add_container(0, &[("dpbr1", open.ip(11)), ("dpbr2", closed.ip(11))]);
     let one = lab.add_container(0, &[("dpbr1", open.ip(12))]);
-    let mut want = want(&[open.clone(), closed.clone()], 0, 1);
+    let mut desired = desired(&[open.clone(), closed.clone()], 0, 1);
     let on = vec!["net1".to_owned(), "net2".to_owned()];
-    want.dns.callers.insert(open.ip(11), on.clone());
-    want.dns.callers.insert(closed.ip(11), on);
-    lab.hosts[0].apply(want);
+    desired.dns.callers.insert(open.ip(11), on.clone());
+    desired.dns.callers.insert(closed.ip(11), on);
+    lab.hosts[0].apply(desired);
     let found = ask(&both, open.ip(1), "db.", RecordType::A);
     assert_eq!(addresses(&found), [closed.ip(100)]);
     let unknown = ask(&one, open.ip(1), "db.", RecordType::A);
@@ -147,7 +147,7 @@ fn a_caller_on_two_networks_sees_both_and_others_see_their_own() {
 }
 
 #[test]
-fn outside_names_are_passed_on_but_not_for_internal_networks() {
+fn external_names_are_forwarded_except_on_internal_networks() {
     let upstream = SocketAddr::from((Ipv4Addr::new(192, 168, 77, 99), 5300));
     let (mut lab, open, closed) = site(&[upstream]);
     mock_resolver(&lab.outside(), upstream, 1);
@@ -157,7 +157,7 @@ fn outside_names_are_passed_on_but_not_for_internal_networks() {
     let missing = ask(&caller, open.ip(1), "missing.example.com.", RecordType::A);
     assert_eq!(code(&missing), ResponseCode::NXDomain);
     assert_eq!(missing.authorities, [soa()]);
-    let over_tcp = ask_tcp(&caller, open.ip(1), "example.com.");
+    let over_tcp = query_tcp(&caller, open.ip(1), "example.com.");
     assert_eq!(addresses(&over_tcp), [outside_address(1)]);
     let inner = lab.add_container(0, &[("dpbr2", closed.ip(11))]);
     let answer = ask(&inner, closed.ip(1), "example.com.", RecordType::A);
@@ -176,7 +176,7 @@ fn soa() -> Record {
 
 /// Starts a resolver on UDP and TCP that resolves every name to the [`outside_address`] of `mark`,
 /// unless it begins with `missing`.
-pub(crate) fn mock_resolver(space: &str, address: SocketAddr, mark: u8) {
+pub(crate) fn mock_resolver(netns: &str, address: SocketAddr, mark: u8) {
     let respond = move |query: &[u8]| {
         let mut message = Message::from_vec(query).unwrap();
         message.metadata.message_type = MessageType::Response;
@@ -190,7 +190,7 @@ pub(crate) fn mock_resolver(space: &str, address: SocketAddr, mark: u8) {
         }
         message.to_vec().unwrap()
     };
-    let socket = inside(space, || UdpSocket::bind(address).unwrap());
+    let socket = inside(netns, || UdpSocket::bind(address).unwrap());
     socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     std::thread::spawn(move || {
         let mut datagram = [0; 2000];
@@ -198,7 +198,7 @@ pub(crate) fn mock_resolver(space: &str, address: SocketAddr, mark: u8) {
             let _ = socket.send_to(&respond(&datagram[..length]), client);
         }
     });
-    let listener = inside(space, || TcpListener::bind(address).unwrap());
+    let listener = inside(netns, || TcpListener::bind(address).unwrap());
     // The timeout also applies to `accept`, and so ends the thread.
     socket2::SockRef::from(&listener)
         .set_read_timeout(Some(WAIT_LIMIT))
@@ -235,16 +235,26 @@ fn upstream_servers_follow_the_table() {
     let caller = lab.add_container(0, &[("dpbr1", open.ip(11))]);
     let outside = || ask(&caller, open.ip(1), "example.com.", RecordType::A);
     assert_eq!(addresses(&outside()), [outside_address(1)]);
-    let mut want = want(&[open.clone(), closed], 0, 1);
+    let mut desired = desired(&[open.clone(), closed], 0, 1);
     // Nothing listens at the first one.
-    want.dns.upstreams = Some(vec![server(4), server(2), server(1)]);
-    lab.hosts[0].apply(want.clone());
+    desired.dns.upstreams = Some(vec![server(4), server(2), server(1)]);
+    lab.hosts[0].apply(desired.clone());
     assert_eq!(addresses(&outside()), [outside_address(2)]);
-    want.dns.clients.entry(open.ip(11)).or_default().upstreams = Some(vec![server(3)]);
-    lab.hosts[0].apply(want.clone());
+    desired
+        .dns
+        .clients
+        .entry(open.ip(11))
+        .or_default()
+        .upstreams = Some(vec![server(3)]);
+    lab.hosts[0].apply(desired.clone());
     assert_eq!(addresses(&outside()), [outside_address(3)]);
-    want.dns.clients.entry(open.ip(11)).or_default().upstreams = Some(Vec::new());
-    lab.hosts[0].apply(want);
+    desired
+        .dns
+        .clients
+        .entry(open.ip(11))
+        .or_default()
+        .upstreams = Some(Vec::new());
+    lab.hosts[0].apply(desired);
     assert_eq!(code(&outside()), ResponseCode::Refused);
 }
 
@@ -253,19 +263,21 @@ fn names_resolve_with_a_network_suffix_and_prefer_the_own_stack() {
     let (mut lab, open, closed) = site(&[]);
     let member = lab.add_container(0, &[("dpbr1", open.ip(11))]);
     let other = lab.add_container(0, &[("dpbr1", open.ip(12))]);
-    let mut want = want(&[open.clone(), closed], 0, 1);
+    let mut desired = desired(&[open.clone(), closed], 0, 1);
     let mut shop = StackNames::default();
     shop.names
         .insert("web".to_owned(), vec![open.ip(101).into()]);
-    want.dns.networks[0].stacks.insert("shop".to_owned(), shop);
-    want.dns.clients.entry(open.ip(11)).or_default().stack = Some("shop".to_owned());
-    lab.hosts[0].apply(want);
+    desired.dns.networks[0]
+        .stacks
+        .insert("shop".to_owned(), shop);
+    desired.dns.clients.entry(open.ip(11)).or_default().stack = Some("shop".to_owned());
+    lab.hosts[0].apply(desired);
     for (caller, last) in [(&member, 101), (&other, 100)] {
         for name in ["web.", "web.NET1."] {
             let answer = ask(caller, open.ip(1), name, RecordType::A);
             assert_eq!(addresses(&answer), [open.ip(last)], "{name}");
             assert_eq!(
-                addresses(&ask_tcp(caller, open.ip(1), name)),
+                addresses(&query_tcp(caller, open.ip(1), name)),
                 [open.ip(last)]
             );
         }
@@ -278,17 +290,17 @@ fn port_53_of_the_host_is_free_for_another_server() {
     let caller = lab.add_container(0, &[("dpbr1", open.ip(11))]);
     let host = &lab.hosts[0];
     mock_resolver(
-        &host.space,
+        &host.netns,
         SocketAddr::from((Ipv4Addr::UNSPECIFIED, 53)),
         1,
     );
     let answer = ask(&lab.outside(), host.address, "web.", RecordType::A);
     assert_eq!(addresses(&answer), [outside_address(1)]);
-    for space in [&caller, &host.space] {
-        let answer = ask(space, open.ip(1), "web.", RecordType::A);
+    for netns in [&caller, &host.netns] {
+        let answer = ask(netns, open.ip(1), "web.", RecordType::A);
         assert_eq!(addresses(&answer), [open.ip(100)]);
         assert_eq!(
-            addresses(&ask_tcp(space, open.ip(1), "web.")),
+            addresses(&query_tcp(netns, open.ip(1), "web.")),
             [open.ip(100)]
         );
     }
@@ -300,24 +312,24 @@ fn gateway_ignores_outside_clients() {
     let outside = lab.outside();
     crate::lab::ip(&outside, "route add 10.0.1.0/24 via 192.168.77.1");
     let query = question("web.", RecordType::A);
-    let answer = try_ask(&outside, open.ip(1), &query, Duration::from_secs(1));
+    let answer = try_query(&outside, open.ip(1), &query, Duration::from_secs(1));
     assert_eq!(answer, None);
 }
 
 #[test]
-fn the_resolver_is_where_a_bridge_will_be() {
+fn resolver_listens_before_its_bridge_exists() {
     let (mut lab, open, closed) = site(&[]);
     let mut late = Overlay::new(3, &[]);
     late.names = vec![("web", vec![100])];
     let all = [open, closed, late.clone()];
-    let problems = lab.hosts[0].try_apply(want(&all, 0, 1));
+    let problems = lab.hosts[0].try_apply(desired(&all, 0, 1));
     assert_eq!(problems, ["network net3 is waiting for its bridge dpbr3"]);
     lab.add_bridge(0, "dpbr3", late.ip(1));
     let caller = lab.add_container(0, &[("dpbr3", late.ip(11))]);
     // No further apply: the data path notices the bridge and redirects port 53 on it.
     let query = question("web.", RecordType::A);
     WAIT.block_until("port 53 is redirected", || {
-        try_ask(&caller, late.ip(1), &query, Duration::from_millis(200)).is_some()
+        try_query(&caller, late.ip(1), &query, Duration::from_millis(200)).is_some()
     });
     let answer = ask(&caller, late.ip(1), "web.", RecordType::A);
     assert_eq!(addresses(&answer), [late.ip(100)]);

@@ -9,23 +9,23 @@ use crate::containers::Server;
 use crate::lab::{Lab, exec, ip};
 use crate::overlay::pair_with;
 use crate::reach::{Kind, Probe, check};
-use crate::wants::{Overlay, want};
+use crate::wants::{Overlay, desired};
 
 /// Plain, encrypted by the kernel where it can, and encrypted in user space.
-const CARRIERS: [(bool, &[usize]); 3] = [(false, &[]), (true, &[]), (true, &[0, 1])];
+const TUNNEL_MODES: [(bool, &[usize]); 3] = [(false, &[]), (true, &[]), (true, &[0, 1])];
 
 /// The want of `host` when it is at `own` and knows its peer at `peer`.
-fn want_at(overlay: &Overlay, host: usize, own: Ipv4Addr, peer: Ipv4Addr) -> DesiredState {
-    let mut want = want(from_ref(overlay), host, 2);
-    if let Some(tunnel) = &mut want.tunnel {
+fn desired_state_at(overlay: &Overlay, host: usize, own: Ipv4Addr, peer: Ipv4Addr) -> DesiredState {
+    let mut desired = desired(from_ref(overlay), host, 2);
+    if let Some(tunnel) = &mut desired.tunnel {
         tunnel.peers[0].endpoint.set_ip(peer);
     } else {
-        let network = &mut want.overlay.networks[0];
+        let network = &mut desired.overlay.networks[0];
         network.local_vtep = own;
         network.peers[0].vtep = peer;
         network.remotes[0].vtep = peer;
     }
-    want
+    desired
 }
 
 fn public(host: usize) -> Ipv4Addr {
@@ -45,26 +45,26 @@ fn add_nat(lab: &Lab) {
         let outward = format!("-t nat -A POSTROUTING -s {private} -j SNAT --to {public}");
         exec(&router, "iptables", &inward);
         exec(&router, "iptables", &outward);
-        ip(&host.space, "route add 192.0.2.0/24 via 192.168.77.99");
+        ip(&host.netns, "route add 192.0.2.0/24 via 192.168.77.99");
     }
 }
 
 fn assert_connected(overlay: &Overlay, first: &str, second: &str, is_open: bool) {
-    let _servers = [first, second].map(|space| Server::start(space, 8080, "a"));
-    let probe = |space, last| Probe::new(space, Kind::Tcp, (overlay.ip(last), 8080), is_open);
+    let _servers = [first, second].map(|netns| Server::start(netns, 8080, "a"));
+    let probe = |netns, last| Probe::new(netns, Kind::Tcp, (overlay.ip(last), 8080), is_open);
     check(&[probe(first, 21), probe(second, 11)]);
 }
 
 #[test]
 fn nodes_that_know_only_public_addresses_carry_every_kind_of_overlay() {
-    for (encrypted, in_user_space) in CARRIERS {
+    for (encrypted, in_user_space) in TUNNEL_MODES {
         let (mut lab, overlay, first, second) = pair_with(encrypted, in_user_space);
         add_nat(&lab);
         for (number, host) in lab.hosts.iter_mut().enumerate() {
             let peer = 1 - number;
             let direct = format!("-A INPUT -s 192.168.77.{} -j DROP", peer + 1);
-            exec(&host.space, "iptables", &direct);
-            host.apply(want_at(
+            exec(&host.netns, "iptables", &direct);
+            host.apply(desired_state_at(
                 &overlay,
                 number,
                 Ipv4Addr::UNSPECIFIED,
@@ -73,9 +73,9 @@ fn nodes_that_know_only_public_addresses_carry_every_kind_of_overlay() {
         }
         assert_connected(&overlay, &first, &second, true);
         let host = &mut lab.hosts[0];
-        let device = exec(&host.space, "ip", "-o link show swx-4097");
+        let device = exec(&host.netns, "ip", "-o link show swx-4097");
         host.reconcile();
-        assert_eq!(exec(&host.space, "ip", "-o link show swx-4097"), device);
+        assert_eq!(exec(&host.netns, "ip", "-o link show swx-4097"), device);
         assert_eq!(host.compare(), [""; 0]);
     }
 }
@@ -89,33 +89,38 @@ fn packets_from_a_peers_private_address_are_accepted_once_it_is_known() {
     // The first node sends to the second one's public address, and the second one
     // answers directly.
     lab.hosts[1].apply({
-        let mut want = want_at(&overlay, 1, Ipv4Addr::UNSPECIFIED, own);
-        want.overlay.networks[0].peer_sources = vec![public(0)];
-        want
+        let mut desired = desired_state_at(&overlay, 1, Ipv4Addr::UNSPECIFIED, own);
+        desired.overlay.networks[0].peer_sources = vec![public(0)];
+        desired
     });
-    let mut want = want_at(&overlay, 0, own, public(1));
-    lab.hosts[0].apply(want.clone());
+    let mut desired = desired_state_at(&overlay, 0, own, public(1));
+    lab.hosts[0].apply(desired.clone());
     assert_connected(&overlay, &first, &second, false);
-    want.overlay.networks[0].peer_sources = vec![private];
-    lab.hosts[0].apply(want);
+    desired.overlay.networks[0].peer_sources = vec![private];
+    lab.hosts[0].apply(desired);
     assert_connected(&overlay, &first, &second, true);
 }
 
 #[test]
 fn a_changed_node_address_is_followed() {
-    for (encrypted, in_user_space) in CARRIERS {
+    for (encrypted, in_user_space) in TUNNEL_MODES {
         let (mut lab, overlay, first, second) = pair_with(encrypted, in_user_space);
         assert_connected(&overlay, &first, &second, true);
         let moved = [51, 52].map(|last| Ipv4Addr::new(192, 168, 77, last));
         for (host, address) in lab.hosts.iter().zip(moved) {
             ip(
-                &host.space,
+                &host.netns,
                 &format!("addr del {}/24 dev eth0", host.address),
             );
-            ip(&host.space, &format!("addr add {address}/24 dev eth0"));
+            ip(&host.netns, &format!("addr add {address}/24 dev eth0"));
         }
         for (number, host) in lab.hosts.iter_mut().enumerate() {
-            host.apply(want_at(&overlay, number, moved[number], moved[1 - number]));
+            host.apply(desired_state_at(
+                &overlay,
+                number,
+                moved[number],
+                moved[1 - number],
+            ));
         }
         assert_connected(&overlay, &first, &second, true);
     }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use net::datapath::DesiredState;
 
 use crate::lab::{Lab, exec};
-use crate::wants::{Overlay, TUNNEL_PORT, want};
+use crate::wants::{Overlay, TUNNEL_PORT, desired};
 
 /// Indexes into [`Nodes::overlays`], which are `10.0.1.0/24` and up.
 pub(crate) const APP: usize = 0;
@@ -53,24 +53,24 @@ impl Nodes {
         let bridges: Vec<_> = overlays.iter().map(|it| it.bridge()).collect();
         let ports = bridges.iter().zip(&overlays);
         let ports: Vec<_> = ports.map(|(name, it)| (&**name, it.ip(last))).collect();
-        let space = self.lab.add_container(host, &ports);
+        let netns = self.lab.add_container(host, &ports);
         let gateway = overlays[0].ip6(1 + u8::try_from(host).unwrap());
         self.lab
-            .add_address6(&space, overlays[0].ip6(last), gateway);
+            .add_address6(&netns, overlays[0].ip6(last), gateway);
         for (number, overlay) in overlays.iter().enumerate().skip(1) {
             let add = format!("addr add {}/64 dev eth{number} nodad", overlay.ip6(last));
-            exec(&space, "ip", &add);
+            exec(&netns, "ip", &add);
         }
-        space
+        netns
     }
 
     /// A container at `172.17.0.2` on the first node's default bridge.
     pub(crate) fn add_plain(&mut self) -> String {
         let address = Ipv4Addr::new(172, 17, 0, 2);
-        let space = self.lab.add_container(0, &[("docker0", address)]);
+        let netns = self.lab.add_container(0, &[("docker0", address)]);
         let address6 = Ipv6Addr::from_bits(DOCKER0_V6.to_bits() + 1);
-        self.lab.add_address6(&space, address6, DOCKER0_V6);
-        space
+        self.lab.add_address6(&netns, address6, DOCKER0_V6);
+        netns
     }
 
     /// Gives the first node the rules of one of [`ENGINES`].
@@ -81,18 +81,18 @@ impl Nodes {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, rules.replace("swr-", "dpbr")).unwrap();
         let path = file.path().to_str().unwrap();
-        exec(&self.lab.hosts[0].space, "iptables-restore", path);
+        exec(&self.lab.hosts[0].netns, "iptables-restore", path);
     }
 
     /// Applies on both nodes what `change` makes of a want with host access.
     pub(crate) fn apply(&mut self, change: impl Fn(&mut DesiredState)) {
         for host in 0..2 {
-            let mut want = want(&self.overlays, host, 2);
-            want.balance.host_access = true;
-            want.balance.node_addresses = self.lab.hosts.iter().map(|it| it.address).collect();
-            want.balance.tunnel_ports = vec![4789, TUNNEL_PORT];
-            change(&mut want);
-            self.lab.hosts[host].apply(want);
+            let mut desired = desired(&self.overlays, host, 2);
+            desired.balance.host_access = true;
+            desired.balance.node_addresses = self.lab.hosts.iter().map(|it| it.address).collect();
+            desired.balance.tunnel_ports = vec![4789, TUNNEL_PORT];
+            change(&mut desired);
+            self.lab.hosts[host].apply(desired);
         }
     }
 

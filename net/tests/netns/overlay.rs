@@ -4,9 +4,9 @@ use std::slice::from_ref;
 
 use net::datapath::DesiredState;
 
-use crate::containers::{Server, assert_unreachable, call, hear};
+use crate::containers::{Server, assert_unreachable, call, read_response};
 use crate::lab::{Lab, WAIT, exec, ip};
-use crate::wants::{Overlay, want};
+use crate::wants::{Overlay, desired};
 
 /// Creates two hosts with one container each on one overlay, and applies the data path.
 pub(crate) fn pair(encrypted: bool) -> (Lab, Overlay, String, String) {
@@ -30,12 +30,12 @@ pub(crate) fn pair_with(
     let first = lab.add_container(0, &[(&bridge, overlay.ip(11))]);
     let second = lab.add_container(1, &[(&bridge, overlay.ip(21))]);
     if encrypted {
-        for space in [&first, &second] {
-            ip(space, "link set eth0 mtu 1390");
+        for netns in [&first, &second] {
+            ip(netns, "link set eth0 mtu 1390");
         }
     }
     for host in 0..2 {
-        lab.hosts[host].apply(want(from_ref(&overlay), host, 2));
+        lab.hosts[host].apply(desired(from_ref(&overlay), host, 2));
     }
     (lab, overlay, first, second)
 }
@@ -45,24 +45,27 @@ fn containers_on_two_hosts_see_each_others_addresses() {
     let (_lab, overlay, first, second) = pair(false);
     let _a = Server::start(&first, 8080, "a");
     let _b = Server::start(&second, 8080, "b");
-    assert_eq!(hear(&first, overlay.ip(21), 8080), "b 10.0.1.11");
-    assert_eq!(hear(&second, overlay.ip(11), 8080), "a 10.0.1.21");
+    assert_eq!(read_response(&first, overlay.ip(21), 8080), "b 10.0.1.11");
+    assert_eq!(read_response(&second, overlay.ip(11), 8080), "a 10.0.1.21");
 }
 
 #[test]
-fn a_container_that_no_want_names_is_found_by_flooding() {
+fn unlisted_container_is_reached_by_flooding() {
     let (mut lab, overlay, first, _) = pair(false);
     let bridge = overlay.bridge();
     let late = lab.add_container(1, &[(&bridge, overlay.ip(77))]);
     let _server = Server::start(&late, 8080, "late");
-    assert_eq!(hear(&first, overlay.ip(77), 8080), "late 10.0.1.11");
+    assert_eq!(
+        read_response(&first, overlay.ip(77), 8080),
+        "late 10.0.1.11"
+    );
 }
 
 #[test]
 fn applying_twice_changes_nothing() {
     let (mut lab, overlay, ..) = pair(false);
     let before = lab.hosts[0].state();
-    lab.hosts[0].apply(want(from_ref(&overlay), 0, 2));
+    lab.hosts[0].apply(desired(from_ref(&overlay), 0, 2));
     lab.hosts[0].reconcile();
     assert_eq!(lab.hosts[0].state(), before);
 }
@@ -73,8 +76,8 @@ fn a_replaced_daemon_finds_everything_in_place() {
     let _server = Server::start(&second, 8080, "b");
     let before = lab.hosts[0].state();
     lab.hosts[0].stop();
-    assert_eq!(hear(&first, overlay.ip(21), 8080), "b 10.0.1.11");
-    lab.hosts[0].apply(want(from_ref(&overlay), 0, 2));
+    assert_eq!(read_response(&first, overlay.ip(21), 8080), "b 10.0.1.11");
+    lab.hosts[0].apply(desired(from_ref(&overlay), 0, 2));
     assert_eq!(lab.hosts[0].state(), before);
 }
 
@@ -83,12 +86,12 @@ fn damage_is_repaired() {
     let (mut lab, overlay, first, second) = pair(false);
     let _server = Server::start(&second, 8080, "b");
     let whole = lab.hosts[0].state();
-    let space = lab.hosts[0].space.clone();
-    exec(&space, "nft", "flush chain ip swarmr balance");
-    ip(&space, "link del swx-4097");
-    ip(&space, "addr del 10.0.1.100/32 dev dpbr1");
+    let netns = lab.hosts[0].netns.clone();
+    exec(&netns, "nft", "flush chain ip swarmr balance");
+    ip(&netns, "link del swx-4097");
+    ip(&netns, "addr del 10.0.1.100/32 dev dpbr1");
     lab.hosts[0].reconcile();
-    assert_eq!(hear(&first, overlay.ip(21), 8080), "b 10.0.1.11");
+    assert_eq!(read_response(&first, overlay.ip(21), 8080), "b 10.0.1.11");
     assert_eq!(
         without_indexes(&lab.hosts[0].state()),
         without_indexes(&whole)
@@ -104,7 +107,7 @@ fn check_without_repair_changes_nothing() {
     // Late events from the new devices occasionally trigger a repair. A comparison that repaired
     // would do so every time.
     WAIT.block_until("a second check finds the same drift", || {
-        exec(&host.space, "sysctl", "-qw net.ipv4.ip_forward=0");
+        exec(&host.netns, "sysctl", "-qw net.ipv4.ip_forward=0");
         [host.compare(), host.compare()] == [lost, lost]
     });
     host.reconcile();
@@ -115,15 +118,15 @@ fn check_without_repair_changes_nothing() {
 fn forwarding_is_turned_on_behind_a_drop_policy() {
     let (mut lab, ..) = pair(false);
     let host = &mut lab.hosts[0];
-    let policy = |space: &str| exec(space, "iptables", "-S FORWARD");
-    assert!(policy(&host.space).starts_with("-P FORWARD ACCEPT"));
-    exec(&host.space, "sysctl", "-qw net.ipv4.ip_forward=0");
+    let policy = |netns: &str| exec(netns, "iptables", "-S FORWARD");
+    assert!(policy(&host.netns).starts_with("-P FORWARD ACCEPT"));
+    exec(&host.netns, "sysctl", "-qw net.ipv4.ip_forward=0");
     host.reconcile();
     assert_eq!(
-        exec(&host.space, "sysctl", "-n net.ipv4.ip_forward").trim(),
+        exec(&host.netns, "sysctl", "-n net.ipv4.ip_forward").trim(),
         "1"
     );
-    let chain = policy(&host.space);
+    let chain = policy(&host.netns);
     assert!(chain.starts_with("-P FORWARD DROP"), "{chain}");
     assert!(chain.contains("--comment swarmr -j ACCEPT"), "{chain}");
 }
@@ -147,7 +150,7 @@ fn recreated_bridge_is_rejoined_automatically() {
     let (mut lab, overlay, first, second) = pair(false);
     let bridge = overlay.bridge();
     let _server = Server::start(&first, 8080, "a");
-    ip(&lab.hosts[1].space, &format!("link del {bridge}"));
+    ip(&lab.hosts[1].netns, &format!("link del {bridge}"));
     ip(&second, "link set eth0 down");
     lab.add_bridge(1, &bridge, overlay.ip(2));
     let again = lab.add_container(1, &[(&bridge, overlay.ip(22))]);
@@ -161,11 +164,11 @@ fn a_network_waits_for_its_bridge_and_the_others_do_not() {
     let (mut lab, overlay, first, second) = pair(false);
     let _server = Server::start(&second, 8080, "b");
     let waiting = Overlay::new(2, &[]);
-    let problems = lab.hosts[0].try_apply(want(&[overlay.clone(), waiting.clone()], 0, 2));
+    let problems = lab.hosts[0].try_apply(desired(&[overlay.clone(), waiting.clone()], 0, 2));
     assert_eq!(problems, ["network net2 is waiting for its bridge dpbr2"]);
-    assert_eq!(hear(&first, overlay.ip(21), 8080), "b 10.0.1.11");
+    assert_eq!(read_response(&first, overlay.ip(21), 8080), "b 10.0.1.11");
     lab.add_bridge(0, "dpbr2", waiting.ip(1));
-    lab.hosts[0].apply(want(&[overlay, waiting], 0, 2));
+    lab.hosts[0].apply(desired(&[overlay, waiting], 0, 2));
 }
 
 #[test]
@@ -173,9 +176,9 @@ fn new_container_port_gets_hairpin_automatically() {
     let (mut lab, overlay, ..) = pair(false);
     let bridge = overlay.bridge();
     lab.add_container(0, &[(&bridge, overlay.ip(12))]);
-    let space = &lab.hosts[0].space;
+    let netns = &lab.hosts[0].netns;
     WAIT.block_until("hairpin at the new port", || {
-        exec(space, "bridge", "-d link show dev v10.0.1.12").contains("hairpin on")
+        exec(netns, "bridge", "-d link show dev v10.0.1.12").contains("hairpin on")
     });
 }
 
@@ -206,33 +209,33 @@ fn removing_everything_leaves_nothing() {
     lab.add_bridge(0, &overlay.bridge(), overlay.ip(1));
     lab.add_container(0, &[(&overlay.bridge(), overlay.ip(11))]);
     // The bridge's MAC address and MTU are not restored, so set them beforehand.
-    let space = lab.hosts[0].space.clone();
-    ip(&space, "link set dpbr1 address 02:42:0a:00:01:01 mtu 1450");
+    let netns = lab.hosts[0].netns.clone();
+    ip(&netns, "link set dpbr1 address 02:42:0a:00:01:01 mtu 1450");
     let port = "v10.0.1.11";
     WAIT.block_until("the container's port is up", || {
-        exec(&space, "bridge", "link").contains(&format!("{port}@"))
-            && exec(&space, "bridge", "link").contains("forwarding")
+        exec(&netns, "bridge", "link").contains(&format!("{port}@"))
+            && exec(&netns, "bridge", "link").contains("forwarding")
     });
     let before = lab.hosts[0].state();
-    lab.hosts[0].apply(want(from_ref(&overlay), 0, 2));
+    lab.hosts[0].apply(desired(from_ref(&overlay), 0, 2));
     assert_ne!(lab.hosts[0].state(), before);
     lab.hosts[0].apply(DesiredState::default());
-    let space = lab.hosts[0].space.clone();
-    assert_eq!(exec(&space, "ip", "-o link show type vxlan"), "");
-    lab.hosts[0].apply(want(&[overlay], 0, 2));
+    let netns = lab.hosts[0].netns.clone();
+    assert_eq!(exec(&netns, "ip", "-o link show type vxlan"), "");
+    lab.hosts[0].apply(desired(&[overlay], 0, 2));
     lab.hosts[0].remove();
     assert_eq!(lab.hosts[0].state(), before);
 }
 
 #[test]
-fn a_daemon_that_died_before_a_network_went_away_cleans_up_after() {
+fn restarted_daemon_cleans_up_a_removed_network() {
     let (mut lab, ..) = pair(false);
     lab.hosts[0].stop();
     lab.hosts[0].apply(DesiredState::default());
-    let space = &lab.hosts[0].space;
-    assert_eq!(exec(space, "ip", "-o link show type vxlan"), "");
-    assert_eq!(exec(space, "ip", "neigh show nud permanent"), "");
-    let addresses = exec(space, "ip", "-o -4 addr show dev dpbr1");
+    let netns = &lab.hosts[0].netns;
+    assert_eq!(exec(netns, "ip", "-o link show type vxlan"), "");
+    assert_eq!(exec(netns, "ip", "neigh show nud permanent"), "");
+    let addresses = exec(netns, "ip", "-o -4 addr show dev dpbr1");
     assert!(addresses.contains("10.0.1.1/24"), "{addresses}");
     assert!(!addresses.contains("/32"), "{addresses}");
 }

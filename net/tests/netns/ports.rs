@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use net::balance::{DesiredPort, Protocol};
 use net::dns::LISTEN_PORT;
 
-use crate::containers::{Datagrams, Server, hear, start_udp};
+use crate::containers::{Datagrams, Server, read_response, start_udp};
 use crate::lab::{WAIT_LIMIT, exec, inside, ip};
 use crate::nodes::{APP, DOCKER0, ENGINES, INTERNAL, Nodes, OTHER};
 use crate::reach::{Kind, Probe, check, start_sink};
@@ -22,9 +22,9 @@ fn an_internal_network_is_reached_by_its_published_ports_alone() {
     let stranger = nodes.add_task(0, &[OTHER], 13);
     let outside = nodes.lab.outside();
     let _servers =
-        [(&only, "only"), (&both, "both"), (&outside, "outside")].map(|(space, name)| {
-            start_udp(space, 8080, name);
-            Server::start(space, 8080, name)
+        [(&only, "only"), (&both, "both"), (&outside, "outside")].map(|(netns, name)| {
+            start_udp(netns, 8080, name);
+            Server::start(netns, 8080, name)
         });
     let port = |protocol, number, network: usize, last| {
         published(protocol, number, &[nodes.overlays[network].ip(last)])
@@ -42,34 +42,37 @@ fn an_internal_network_is_reached_by_its_published_ports_alone() {
         port(Protocol::Tcp, 83, APP, 12),
     ];
     let service = vip(&nodes.overlays[INTERNAL], 100, &[11]);
-    nodes.apply(|want| {
-        want.balance.vips = vec![service.clone()];
-        want.balance.published = ports.to_vec();
+    nodes.apply(|desired| {
+        desired.balance.vips = vec![service.clone()];
+        desired.balance.published = ports.to_vec();
     });
     for host in 0..2 {
-        let space = &nodes.lab.hosts[host].space;
+        let netns = &nodes.lab.hosts[host].netns;
         let gateways = nodes.on(INTERNAL, 1 + u8::try_from(host).unwrap());
         let gateway = gateways[0];
         for (port, name) in [(81, "only"), (82, "both")] {
             for (family, client) in [CLIENT, "fd77::63"].into_iter().enumerate() {
                 let to = nodes.node(host)[family];
-                assert_eq!(hear(&outside, to, port), format!("{name} {client}"));
+                assert_eq!(
+                    read_response(&outside, to, port),
+                    format!("{name} {client}")
+                );
                 let expected = match port {
                     81 => format!("{name} {client}"),
                     _ => format!("{name} {}", gateways[family]),
                 };
                 assert_eq!(Datagrams::new(&outside, to, port).ask().unwrap(), expected);
-                assert_eq!(hear(space, to, port), format!("{name} {to}"));
+                assert_eq!(read_response(netns, to, port), format!("{name} {to}"));
             }
-            let replies = hear(space, Ipv4Addr::LOCALHOST, port);
+            let replies = read_response(netns, Ipv4Addr::LOCALHOST, port);
             assert_eq!(replies, format!("{name} {gateway}"));
         }
-        let relayed = hear(space, Ipv6Addr::LOCALHOST, 81);
+        let relayed = read_response(netns, Ipv6Addr::LOCALHOST, 81);
         assert_eq!(relayed, format!("only {gateway}"));
     }
     let mut closed = Vec::new();
-    let mut close = |space: &str, addresses: [IpAddr; 2], port| {
-        closed.extend(addresses.map(|to| Probe::new(space, Kind::Tcp, (to, port), false)));
+    let mut close = |netns: &str, addresses: [IpAddr; 2], port| {
+        closed.extend(addresses.map(|to| Probe::new(netns, Kind::Tcp, (to, port), false)));
     };
     for host in 0..2 {
         close(&only, nodes.node(host), 83);
@@ -112,33 +115,33 @@ fn a_masqueraded_port_shows_the_entry_node_and_the_vip_shows_the_caller() {
         port(Protocol::Tcp, 81, Some(second)),
         published(Protocol::Tcp, 82, &service.backends),
     ];
-    nodes.apply(|want| {
-        want.balance.vips = vec![service.clone()];
-        want.balance.published = ports.to_vec();
+    nodes.apply(|desired| {
+        desired.balance.vips = vec![service.clone()];
+        desired.balance.published = ports.to_vec();
     });
     let outside = nodes.lab.outside();
     for (host, last) in [(0, 1), (1, 2)] {
         for (to, gateway) in nodes.node(host).into_iter().zip(nodes.on(APP, last)) {
             let expected = format!("a {gateway}");
-            assert_eq!(hear(&outside, to, 8080), expected);
+            assert_eq!(read_response(&outside, to, 8080), expected);
             assert_eq!(Datagrams::new(&outside, to, 8080).ask().unwrap(), expected);
         }
         assert_eq!(nodes.lab.hosts[host].compare(), [""; 0]);
     }
-    assert_eq!(hear(&outside, second, 81), "a 10.0.1.2");
-    assert_eq!(hear(&caller, second, 82), "a 10.0.1.21");
+    assert_eq!(read_response(&outside, second, 81), "a 10.0.1.2");
+    assert_eq!(read_response(&caller, second, 82), "a 10.0.1.21");
     for (to, own) in nodes.on(APP, 100).into_iter().zip(nodes.on(APP, 21)) {
-        assert_eq!(hear(&caller, to, 8080), format!("a {own}"));
+        assert_eq!(read_response(&caller, to, 8080), format!("a {own}"));
     }
-    nodes.apply(|want| want.balance.published = ports[3..].to_vec());
-    assert_eq!(hear(&caller, second, 82), "a 10.0.1.21");
+    nodes.apply(|desired| desired.balance.published = ports[3..].to_vec());
+    assert_eq!(read_response(&caller, second, 82), "a 10.0.1.21");
 }
 
 /// Asserts that the resolver answers at the first node's gateway. Test servers
 /// answer with their name, the resolver with the query's ID.
-fn assert_resolves(space: &str, socket: Option<&UdpSocket>) {
+fn assert_resolves(netns: &str, socket: Option<&UdpSocket>) {
     let resolver = SocketAddr::from(([10, 0, 1, 1], 53));
-    let fresh = inside(space, || UdpSocket::bind("0.0.0.0:0").unwrap());
+    let fresh = inside(netns, || UdpSocket::bind("0.0.0.0:0").unwrap());
     let socket = socket.unwrap_or(&fresh);
     socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let query = b"ID\x01\0\0\x01\0\0\0\0\0\0\x01a\0\0\x01\0\x01";
@@ -146,7 +149,7 @@ fn assert_resolves(space: &str, socket: Option<&UdpSocket>) {
     let mut answer = [0; 600];
     assert_eq!(socket.recv_from(&mut answer).unwrap().1, resolver);
     assert!(answer.starts_with(b"ID"));
-    check(&[Probe::new(space, Kind::Tcp, resolver, true)]);
+    check(&[Probe::new(netns, Kind::Tcp, resolver, true)]);
 }
 
 #[test]
@@ -156,12 +159,15 @@ fn port_53_of_the_host_is_free_for_a_container() {
     let stranger = nodes.add_task(0, &[OTHER], 12);
     let server = nodes.add_plain();
     nodes.apply(|_| {});
-    let host = nodes.lab.hosts[0].space.clone();
+    let host = nodes.lab.hosts[0].netns.clone();
     let address = nodes.node(0)[0];
     let outside = nodes.lab.outside();
     let _own = Server::start(&host, 53, "host");
     start_udp(&host, 53, "host");
-    assert_eq!(hear(&outside, address, 53), format!("host {CLIENT}"));
+    assert_eq!(
+        read_response(&outside, address, 53),
+        format!("host {CLIENT}")
+    );
     assert_resolves(&member, None);
     // The engine publishes a port at every local address, gateways included.
     let _published = Server::start(&server, 53, "plain");
@@ -175,7 +181,10 @@ fn port_53_of_the_host_is_free_for_a_container() {
             exec(&host, "iptables", &rule);
         }
     }
-    assert_eq!(hear(&outside, address, 53), format!("plain {CLIENT}"));
+    assert_eq!(
+        read_response(&outside, address, 53),
+        format!("plain {CLIENT}")
+    );
     assert_resolves(&member, None);
     assert_resolves(&host, None);
     let resolver = (nodes.on(APP, 1)[0], 53);
@@ -189,17 +198,17 @@ fn the_resolvers_ports_can_be_published() {
     let _server = Server::start(&task, 8080, "a");
     start_udp(&task, 8080, "a");
     let backends = [nodes.overlays[APP].ip(11)];
-    nodes.apply(|want| {
+    nodes.apply(|desired| {
         for port in [53, LISTEN_PORT] {
             let both = [Protocol::Tcp, Protocol::Udp].map(|it| published(it, port, &backends));
-            want.balance.published.extend(both);
+            desired.balance.published.extend(both);
         }
     });
     let outside = nodes.lab.outside();
     let expected = format!("a {CLIENT}");
     for (host, port) in [(0, 53), (1, 53), (0, LISTEN_PORT), (1, LISTEN_PORT)] {
         let to = nodes.node(host)[0];
-        assert_eq!(hear(&outside, to, port), expected);
+        assert_eq!(read_response(&outside, to, port), expected);
         assert_eq!(Datagrams::new(&outside, to, port).ask().unwrap(), expected);
     }
     assert_resolves(&task, None);
@@ -211,7 +220,7 @@ fn a_lookup_from_a_source_port_used_before_the_redirect_is_answered() {
     let task = nodes.add_task(0, &[APP], 11);
     // Any NAT rule makes the kernel track the flow as untranslated.
     nodes.load_engine_rules(ENGINES[0]);
-    let host = &nodes.lab.hosts[0].space;
+    let host = &nodes.lab.hosts[0].netns;
     let previous = inside(host, || UdpSocket::bind("10.0.1.1:53").unwrap());
     previous.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let client = inside(&task, || UdpSocket::bind("0.0.0.0:0").unwrap());
@@ -230,18 +239,18 @@ fn ports_that_the_engine_publishes_are_reached_through_its_own_rules() {
         let app = nodes.add_task(0, &[APP], 11);
         let internal = nodes.add_task(0, &[INTERNAL], 11);
         let plain = nodes.add_plain();
-        let _servers = [&app, &internal, &plain].map(|space| Server::start(space, 80, "a"));
+        let _servers = [&app, &internal, &plain].map(|netns| Server::start(netns, 80, "a"));
         start_sink(&internal, "::", 8080);
         // The engine leaves connections from its masqueraded bridges to its userland
         // proxy.
-        let _proxy = Server::start(&nodes.lab.hosts[0].space, 8000, "proxy");
+        let _proxy = Server::start(&nodes.lab.hosts[0].netns, 8000, "proxy");
         nodes.load_engine_rules(engine);
         let port = published(Protocol::Udp, 81, &[nodes.overlays[INTERNAL].ip(11)]);
-        nodes.apply(|want| want.balance.published = vec![port.clone()]);
+        nodes.apply(|desired| desired.balance.published = vec![port.clone()]);
         let node = nodes.node(0)[0];
         let outside = nodes.lab.outside();
         let tcp =
-            |space: &str, to: IpAddr, port, open| Probe::new(space, Kind::Tcp, (to, port), open);
+            |netns: &str, to: IpAddr, port, open| Probe::new(netns, Kind::Tcp, (to, port), open);
         let mut probes = vec![
             tcp(&app, node, 8000, true),
             tcp(&app, DOCKER0.into(), 8000, true),
@@ -252,9 +261,9 @@ fn ports_that_the_engine_publishes_are_reached_through_its_own_rules() {
             tcp(&app, nodes.on(APP, 1)[0], 8000, false),
             tcp(&plain, nodes.on(APP, 100)[0], 8001, false),
         ];
-        for space in [&outside, &app, &plain] {
+        for netns in [&outside, &app, &plain] {
             let entries = [0, 1].map(|host| (nodes.node(host)[0], 81));
-            probes.extend(entries.map(|to| Probe::new(space, Kind::Udp, to, true)));
+            probes.extend(entries.map(|to| Probe::new(netns, Kind::Udp, to, true)));
         }
         check(&probes);
     }

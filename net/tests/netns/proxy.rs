@@ -7,19 +7,19 @@ use std::thread::{self, JoinHandle};
 use net::balance::{DesiredPort, ProxyProtocol};
 use socket2::SockRef;
 
-use crate::containers::{Load, assert_unreachable, hear};
+use crate::containers::{Load, assert_unreachable, read_response};
 use crate::lab::inside;
-use crate::site::{DRAWS, Site, said, set};
+use crate::site::{SAMPLE_CALLS, Site, distinct_responses, set};
 
 /// A server that responds with its name and the client and server addresses from the PROXY header.
-struct Told {
+struct ProxyProtocolServer {
     listener: TcpListener,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Told {
-    fn start(space: &str, name: &str) -> Self {
-        let listener = inside(space, || TcpListener::bind("0.0.0.0:8080").unwrap());
+impl ProxyProtocolServer {
+    fn start(netns: &str, name: &str) -> Self {
+        let listener = inside(netns, || TcpListener::bind("0.0.0.0:8080").unwrap());
         let accepting = listener.try_clone().unwrap();
         let name = name.to_owned();
         let thread = thread::spawn(move || {
@@ -37,7 +37,7 @@ impl Told {
     }
 }
 
-impl Drop for Told {
+impl Drop for ProxyProtocolServer {
     fn drop(&mut self) {
         let _ = SockRef::from(&self.listener).shutdown(Shutdown::Both);
         if let Some(thread) = self.thread.take() {
@@ -76,7 +76,7 @@ fn header(client: &mut TcpStream) -> Option<String> {
     Some(format!("{} {}", ips[0], ips[1]))
 }
 
-fn telling(proxy: ProxyProtocol, port: DesiredPort) -> DesiredPort {
+fn with_proxy_protocol(proxy: ProxyProtocol, port: DesiredPort) -> DesiredPort {
     DesiredPort {
         proxy: Some(proxy),
         ..port
@@ -87,12 +87,12 @@ fn telling(proxy: ProxyProtocol, port: DesiredPort) -> DesiredPort {
 fn proxy_protocol_reports_clients_from_every_origin() {
     let mut site = Site::dual();
     let _servers = [
-        Told::start(&site.containers[1], "b"),
-        Told::start(&site.containers[2], "c"),
+        ProxyProtocolServer::start(&site.containers[1], "b"),
+        ProxyProtocolServer::start(&site.containers[2], "c"),
     ];
     let ports = [
-        telling(ProxyProtocol::V1, site.port(81, &[12, 21])),
-        telling(ProxyProtocol::V2, site.port(82, &[12, 21])),
+        with_proxy_protocol(ProxyProtocol::V1, site.port(81, &[12, 21])),
+        with_proxy_protocol(ProxyProtocol::V2, site.port(82, &[12, 21])),
     ];
     site.apply(&[site.vip(&[12, 21])], &ports);
     let container = &site.containers[0];
@@ -103,29 +103,29 @@ fn proxy_protocol_reports_clients_from_every_origin() {
             let six: IpAddr = host.address6.into();
             let own = Ipv4Addr::LOCALHOST.into();
             let own6 = Ipv6Addr::LOCALHOST.into();
-            for (space, to, client) in [
+            for (netns, to, client) in [
                 (&outside, four, "192.168.77.99"),
                 (&outside, six, "fd77::63"),
-                (&host.space, own, "127.0.0.1"),
-                (&host.space, own6, "::1"),
-                (&host.space, four, &four.to_string()),
-                (&host.space, six, &six.to_string()),
+                (&host.netns, own, "127.0.0.1"),
+                (&host.netns, own6, "::1"),
+                (&host.netns, four, &four.to_string()),
+                (&host.netns, six, &six.to_string()),
             ] {
-                let replies = said(DRAWS, || hear(space, to, port));
+                let replies = distinct_responses(SAMPLE_CALLS, || read_response(netns, to, port));
                 let both = ["b", "c"].map(|name| format!("{name} {client} {to}"));
                 assert_eq!(replies, both.into(), "{to}:{port}");
             }
         }
         let host = &site.lab.hosts[0];
         let to = host.address;
-        let replies = said(DRAWS, || hear(container, to, port));
+        let replies = distinct_responses(SAMPLE_CALLS, || read_response(container, to, port));
         let both = ["b", "c"].map(|name| format!("{name} 10.0.1.11 {to}"));
         assert_eq!(replies, both.into());
-        let replies = hear(container, host.address6, port);
+        let replies = read_response(container, host.address6, port);
         assert!(replies.ends_with(&format!("fd00:0:0:1::b {}", host.address6)));
     }
     // Nothing else on the host is open to containers.
-    let _other = inside(&site.lab.hosts[0].space, || TcpListener::bind("0.0.0.0:83"));
+    let _other = inside(&site.lab.hosts[0].netns, || TcpListener::bind("0.0.0.0:83"));
     assert_unreachable(container, site.lab.hosts[0].address, 83);
     assert_unreachable(container, site.overlay.ip(1), 81);
 }
@@ -134,10 +134,11 @@ fn proxy_protocol_reports_clients_from_every_origin() {
 fn taking_a_backend_out_fails_no_connection() {
     let mut site = Site::new();
     let mut servers = vec![
-        Told::start(&site.containers[1], "b"),
-        Told::start(&site.containers[2], "c"),
+        ProxyProtocolServer::start(&site.containers[1], "b"),
+        ProxyProtocolServer::start(&site.containers[2], "c"),
     ];
-    let port = |site: &Site, last: &[u8]| [telling(ProxyProtocol::V2, site.port(80, last))];
+    let port =
+        |site: &Site, last: &[u8]| [with_proxy_protocol(ProxyProtocol::V2, site.port(80, last))];
     site.held = vec![12, 21];
     site.apply(&[site.vip(&[12, 21])], &port(&site, &[12, 21]));
     let load = Load::start(&site.lab.outside(), site.lab.hosts[2].address, 80);
@@ -145,7 +146,7 @@ fn taking_a_backend_out_fails_no_connection() {
         site.apply(&[site.vip(&[12])], &port(&site, &[12]));
         // After the apply, the backend gets no new connections and may stop.
         drop(servers.pop());
-        servers.push(Told::start(&site.containers[2], "c"));
+        servers.push(ProxyProtocolServer::start(&site.containers[2], "c"));
         site.apply(&[site.vip(&[12, 21])], &port(&site, &[12, 21]));
     }
     let replies = load.end();
@@ -156,8 +157,8 @@ fn taking_a_backend_out_fails_no_connection() {
     site.apply(&[site.vip(&[12])], &[site.port(80, &[12])]);
     drop(servers);
     let _server = crate::containers::Server::start(&site.containers[1], 8080, "b");
-    let replies = said(1, || {
-        hear(&site.lab.outside(), site.lab.hosts[2].address, 80)
+    let replies = distinct_responses(1, || {
+        read_response(&site.lab.outside(), site.lab.hosts[2].address, 80)
     });
     assert_eq!(replies, set(&["b 192.168.77.99"]));
 }

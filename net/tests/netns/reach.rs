@@ -15,7 +15,7 @@ use crate::lab::{WAIT_LIMIT, enter, inside};
 /// How long one attempt waits for an answer.
 const ATTEMPT: Duration = Duration::from_millis(400);
 /// How long a destination that should be closed is tried.
-const SILENCE: Duration = Duration::from_millis(1200);
+const CLOSED_PROBE_TIME: Duration = Duration::from_millis(1200);
 /// A query for the address of `a.`.
 const QUERY: &[u8] = b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x01a\0\0\x01\0\x01";
 
@@ -42,7 +42,7 @@ pub(crate) enum Kind {
 #[derive(Debug, Clone)]
 pub(crate) struct Probe {
     pub(crate) name: String,
-    pub(crate) space: String,
+    pub(crate) netns: String,
     /// The source address, if not the one that the route gives.
     pub(crate) from: Option<IpAddr>,
     pub(crate) kind: Kind,
@@ -51,8 +51,8 @@ pub(crate) struct Probe {
 }
 
 /// A UDP server that records what it receives and sends it back.
-pub(crate) fn start_sink(space: &str, address: &str, port: u16) {
-    let socket = inside(space, || UdpSocket::bind((address, port)).unwrap());
+pub(crate) fn start_sink(netns: &str, address: &str, port: u16) {
+    let socket = inside(netns, || UdpSocket::bind((address, port)).unwrap());
     thread::spawn(move || {
         let mut datagram = [0; 100];
         while let Ok((length, client)) = socket.recv_from(&mut datagram) {
@@ -84,10 +84,10 @@ pub(crate) fn check(probes: &[Probe]) {
 }
 
 impl Probe {
-    pub(crate) fn new(space: &str, kind: Kind, to: impl Into<SocketAddr>, is_open: bool) -> Self {
+    pub(crate) fn new(netns: &str, kind: Kind, to: impl Into<SocketAddr>, is_open: bool) -> Self {
         Self {
-            name: space.to_owned(),
-            space: space.to_owned(),
+            name: netns.to_owned(),
+            netns: netns.to_owned(),
             from: None,
             kind,
             to: to.into(),
@@ -96,9 +96,14 @@ impl Probe {
     }
 
     fn run(&self) -> bool {
-        enter(&self.space);
+        enter(&self.netns);
         let token = TOKENS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-        let end = Instant::now() + if self.is_open { WAIT_LIMIT } else { SILENCE };
+        let end = Instant::now()
+            + if self.is_open {
+                WAIT_LIMIT
+            } else {
+                CLOSED_PROBE_TIME
+            };
         // An open UDP port must answer too. An injected packet has no way back.
         let is_delivery_enough = !self.is_open || matches!(self.kind, Kind::Vxlan(_));
         while Instant::now() < end {

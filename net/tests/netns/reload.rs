@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use crate::containers::{Server, hear};
+use crate::containers::{Server, read_response};
 use crate::lab::{WAIT, exec, ip};
 use crate::nodes::{APP, ENGINES, Nodes};
 use crate::reach::{Kind, Probe, check};
@@ -11,8 +11,8 @@ const OUTSIDE: Ipv4Addr = Ipv4Addr::new(192, 168, 77, 99);
 
 /// The rules of iptables, without the two kinds that are not restored: the
 /// engine's hairpin rules and its default content of `DOCKER-USER`.
-fn iptables_rules(space: &str) -> Vec<String> {
-    let tables = ["filter", "nat", "raw"].map(|it| exec(space, "iptables", &format!("-t {it} -S")));
+fn iptables_rules(netns: &str) -> Vec<String> {
+    let tables = ["filter", "nat", "raw"].map(|it| exec(netns, "iptables", &format!("-t {it} -S")));
     let rules = tables.iter().flat_map(|table| table.lines());
     let rules = rules.filter(|it| it.starts_with("-A ") && *it != "-A DOCKER-USER -j RETURN");
     let rules = rules.filter(|it| !it.ends_with("--dport 80 -j MASQUERADE"));
@@ -26,10 +26,10 @@ fn outbound_traffic_needs_no_engine_rule_and_an_operators_snat_wins() {
     let _server = Server::start(&nodes.lab.outside(), 9100, "outside");
     nodes.load_engine_rules(ENGINES[0]);
     nodes.apply(|_| {});
-    let host = nodes.lab.hosts[0].space.clone();
+    let host = nodes.lab.hosts[0].netns.clone();
     exec(&host, "nft", "flush ruleset");
     nodes.lab.hosts[0].reconcile();
-    assert_eq!(hear(&task, OUTSIDE, 9100), "outside 192.168.77.1");
+    assert_eq!(read_response(&task, OUTSIDE, 9100), "outside 192.168.77.1");
     let mut rules = iptables_rules(&host);
     rules.retain(|rule| !rule.contains("--comment swarmr"));
     assert_eq!(rules, [""; 0], "no copy was requested");
@@ -37,7 +37,7 @@ fn outbound_traffic_needs_no_engine_rule_and_an_operators_snat_wins() {
     ip(&host, "addr add 192.168.77.50/24 dev eth0");
     let snat = "-t nat -A POSTROUTING -s 10.0.1.0/24 -o eth0 -j SNAT --to 192.168.77.50";
     exec(&host, "iptables", snat);
-    assert_eq!(hear(&task, OUTSIDE, 9100), "outside 192.168.77.50");
+    assert_eq!(read_response(&task, OUTSIDE, 9100), "outside 192.168.77.50");
 }
 
 #[test]
@@ -47,21 +47,21 @@ fn the_engines_rules_are_restored_after_every_kind_of_flush() {
         let task = nodes.add_task(0, &[APP], 11);
         let plain = nodes.add_plain();
         let outside = nodes.lab.outside();
-        let _servers = [&task, &outside].map(|space| Server::start(space, 80, "a"));
+        let _servers = [&task, &outside].map(|netns| Server::start(netns, 80, "a"));
         nodes.load_engine_rules(engine);
-        nodes.apply(|want| want.restore_engine_rules = true);
+        nodes.apply(|desired| desired.restore_engine_rules = true);
         let host = &mut nodes.lab.hosts[0];
-        let before = iptables_rules(&host.space);
+        let before = iptables_rules(&host.netns);
         for (program, flushes) in [
             ("iptables", &["-F"][..]),
             ("iptables", &["-t nat -F POSTROUTING", "-t nat -F"]),
             ("nft", &["flush ruleset"]),
         ] {
             for flush in flushes {
-                exec(&host.space, program, flush);
+                exec(&host.netns, program, flush);
                 host.reconcile();
             }
-            assert_eq!(iptables_rules(&host.space), before, "{flushes:?}");
+            assert_eq!(iptables_rules(&host.netns), before, "{flushes:?}");
             check(&[
                 Probe::new(&task, Kind::Tcp, (OUTSIDE, 80), true),
                 Probe::new(&plain, Kind::Tcp, (OUTSIDE, 80), true),
@@ -82,8 +82,8 @@ fn the_engines_rules_are_restored_after_every_kind_of_flush() {
 fn a_flush_is_noticed_without_a_request() {
     let mut nodes = Nodes::new();
     nodes.load_engine_rules(ENGINES[1]);
-    nodes.apply(|want| want.restore_engine_rules = true);
-    let host = &nodes.lab.hosts[0].space;
+    nodes.apply(|desired| desired.restore_engine_rules = true);
+    let host = &nodes.lab.hosts[0].netns;
     let before = iptables_rules(host);
     exec(host, "nft", "flush ruleset");
     WAIT.block_until("both rulesets are back", || {

@@ -9,13 +9,13 @@ use net::datapath::DesiredState;
 
 use crate::containers::Server;
 use crate::lab::Lab;
-use crate::wants::{Overlay, published, vip, want};
+use crate::wants::{Overlay, desired, published, vip};
 
 /// The address of the external client.
 pub(crate) const CLIENT: &str = "192.168.77.99";
 
 /// This many calls reach both of two backends, except once in 10^12 runs.
-pub(crate) const DRAWS: usize = 41;
+pub(crate) const SAMPLE_CALLS: usize = 41;
 
 /// Three hosts on one overlay, with containers on the first two. The third only receives
 /// connections from clients.
@@ -58,9 +58,9 @@ impl Site {
         for host in 0..3 {
             site.lab.add_gateway6(host, &bridge, site.gateway6(host));
         }
-        for ((last, host), space) in site.overlay.containers.iter().zip(&site.containers) {
+        for ((last, host), netns) in site.overlay.containers.iter().zip(&site.containers) {
             let address = site.overlay.ip6(*last);
-            site.lab.add_address6(space, address, site.gateway6(*host));
+            site.lab.add_address6(netns, address, site.gateway6(*host));
         }
         site
     }
@@ -69,23 +69,23 @@ impl Site {
         self.overlay.ip6(1 + u8::try_from(host).unwrap())
     }
 
-    pub(crate) fn want(
+    pub(crate) fn desired(
         &self,
         host: usize,
         vips: &[DesiredVip],
         ports: &[DesiredPort],
     ) -> DesiredState {
-        let mut want = want(from_ref(&self.overlay), host, 3);
-        want.balance.vips = vips.to_vec();
-        want.balance.published = ports.to_vec();
-        want.balance.held = self.held.iter().map(|it| self.overlay.ip(*it)).collect();
-        want
+        let mut desired = desired(from_ref(&self.overlay), host, 3);
+        desired.balance.vips = vips.to_vec();
+        desired.balance.published = ports.to_vec();
+        desired.balance.held = self.held.iter().map(|it| self.overlay.ip(*it)).collect();
+        desired
     }
 
     pub(crate) fn apply(&mut self, vips: &[DesiredVip], ports: &[DesiredPort]) {
         for host in 0..3 {
-            let want = self.want(host, vips, ports);
-            self.lab.hosts[host].apply(want);
+            let desired = self.desired(host, vips, ports);
+            self.lab.hosts[host].apply(desired);
         }
     }
 
@@ -101,13 +101,13 @@ impl Site {
     pub(crate) fn serve(&self) -> Vec<Server> {
         let named = self.containers.iter().zip(["a", "b", "c"]);
         named
-            .map(|(space, name)| Server::start(space, 8080, name))
+            .map(|(netns, name)| Server::start(netns, 8080, name))
             .collect()
     }
 }
 
 /// Returns the distinct responses of `times` calls.
-pub(crate) fn said(times: usize, one: impl Fn() -> String) -> BTreeSet<String> {
+pub(crate) fn distinct_responses(times: usize, one: impl Fn() -> String) -> BTreeSet<String> {
     (0..times).map(|_| one()).collect()
 }
 

@@ -12,23 +12,27 @@ use net::overlay::mac_of;
 use net::tunnel::{DEVICE, KernelTunnel, PrivateKey};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::containers::{Datagrams, Load, Server, hear, start_udp};
+use crate::containers::{Datagrams, Load, Server, read_response, start_udp};
 use crate::lab::{Lab, WAIT, exec, inside, ip};
 use crate::overlay::{pair, pair_with};
-use crate::wants::{Overlay, key, want};
+use crate::wants::{Overlay, desired, key};
 
 const CANARY: &str = "canary-in-the-clear";
 const ALL_PROTOCOLS: u16 = 3;
 
 /// The combinations of which of two hosts encrypt in user space.
-const WAYS: [&[usize]; 4] = [&[0, 1], &[], &[0], &[1]];
+const USERSPACE_COMBINATIONS: [&[usize]; 4] = [&[0, 1], &[], &[0], &[1]];
 
-/// Returns those of [`WAYS`] that this kernel supports, and prints a note if that is not all.
-fn ways() -> &'static [&'static [usize]] {
-    if kernel_can() { &WAYS } else { &WAYS[..1] }
+/// Returns those of [`USERSPACE_COMBINATIONS`] that this kernel supports, and prints a note if that is not all.
+fn supported_combinations() -> &'static [&'static [usize]] {
+    if kernel_has_wireguard() {
+        &USERSPACE_COMBINATIONS
+    } else {
+        &USERSPACE_COMBINATIONS[..1]
+    }
 }
 
-fn kernel_can() -> bool {
+fn kernel_has_wireguard() -> bool {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -41,8 +45,8 @@ fn kernel_can() -> bool {
 }
 
 /// Returns the output of `ip link` for the tunnel device.
-fn device(space: &str) -> String {
-    exec(space, "ip", &format!("-d -o link show {DEVICE}"))
+fn device(netns: &str) -> String {
+    exec(netns, "ip", &format!("-d -o link show {DEVICE}"))
 }
 
 /// A capture of all packets that pass the switch.
@@ -87,7 +91,7 @@ impl Capture {
     }
 }
 
-fn holds(packets: &[Vec<u8>], text: &str) -> bool {
+fn contains_text(packets: &[Vec<u8>], text: &str) -> bool {
     let text = text.as_bytes();
     packets
         .iter()
@@ -103,10 +107,10 @@ fn to_port(packets: &[Vec<u8>], port: u16) -> usize {
 }
 
 #[test]
-fn nothing_of_an_encrypted_network_is_readable_between_hosts() {
+fn encrypted_network_sends_no_plaintext_between_hosts() {
     // The unencrypted run shows that the capture would see the canary.
     capture_between(false, &[]);
-    for in_user_space in ways() {
+    for in_user_space in supported_combinations() {
         capture_between(true, in_user_space);
     }
 }
@@ -116,17 +120,22 @@ fn capture_between(encrypted: bool, in_user_space: &'static [usize]) {
     let capture = Capture::start(&lab);
     let _server = Server::start(&second, 8080, CANARY);
     for _ in 0..20 {
-        let output = hear(&first, overlay.ip(21), 8080);
+        let output = read_response(&first, overlay.ip(21), 8080);
         assert_eq!(output, format!("{CANARY} 10.0.1.11"));
     }
     start_udp(&second, 9, CANARY);
     let datagrams = Datagrams::new(&first, overlay.ip(21), 9);
     for length in [1, 1000, 5000] {
-        assert!(datagrams.ask_long(length).unwrap().starts_with(CANARY));
+        assert!(
+            datagrams
+                .request_with_length(length)
+                .unwrap()
+                .starts_with(CANARY)
+        );
     }
     let packets = capture.end();
     assert!(packets.len() > 100, "{} packets", packets.len());
-    assert_eq!(holds(&packets, CANARY), !encrypted);
+    assert_eq!(contains_text(&packets, CANARY), !encrypted);
     assert_eq!(to_port(&packets, 4789) > 0, !encrypted);
     assert_eq!(to_port(&packets, 2378) > 0, encrypted);
     println!(
@@ -134,7 +143,7 @@ fn capture_between(encrypted: bool, in_user_space: &'static [usize]) {
         packets.len(),
         to_port(&packets, 4789),
         to_port(&packets, 2378),
-        holds(&packets, CANARY)
+        contains_text(&packets, CANARY)
     );
 }
 
@@ -173,7 +182,7 @@ fn plain_packets_are_not_let_into_an_encrypted_network() {
         let mut buffer = [0; 64];
         let forged = vxlan(&overlay, overlay.ip(11), overlay.ip(21), 9);
         // Sent by the other host itself, which the filter of an unencrypted network admits.
-        inside(&lab.hosts[0].space, || {
+        inside(&lab.hosts[0].netns, || {
             let sender = UdpSocket::bind("0.0.0.0:0").unwrap();
             for _ in 0..10 {
                 sender.send_to(&forged, "192.168.77.2:4789").unwrap();
@@ -199,7 +208,7 @@ fn a_container_cannot_forge_its_hosts_tunnel_packets() {
         let (lab, overlay, first, second) = pair(encrypted);
         // The rule that an engine has for traffic that leaves its networks.
         let masquerade = "-t nat -A POSTROUTING -s 10.0.1.0/24 ! -o dpbr1 -j MASQUERADE";
-        exec(&lab.hosts[0].space, "iptables", masquerade);
+        exec(&lab.hosts[0].netns, "iptables", masquerade);
         let socket = inside(&second, || UdpSocket::bind("0.0.0.0:9").unwrap());
         socket
             .set_read_timeout(Some(Duration::from_millis(300)))
@@ -223,59 +232,62 @@ fn a_container_cannot_forge_its_hosts_tunnel_packets() {
 }
 
 #[test]
-fn without_its_device_nothing_leaves_and_it_is_made_again() {
+fn deleted_tunnel_device_leaks_nothing_and_is_recreated() {
     // Use the user-space tunnel, because the kernel's device would stay.
     let (mut lab, overlay, first, second) = pair_with(true, &[0]);
     // Without the device, packets would take this default route.
-    ip(&lab.hosts[0].space, "route add default via 192.168.77.99");
+    ip(&lab.hosts[0].netns, "route add default via 192.168.77.99");
     let _server = Server::start(&second, 8080, CANARY);
-    hear(&first, overlay.ip(21), 8080);
+    read_response(&first, overlay.ip(21), 8080);
     let capture = Capture::start(&lab);
     lab.hosts[0].stop();
-    let gone = || !exec(&lab.hosts[0].space, "ip", "-o link").contains(DEVICE);
+    let gone = || !exec(&lab.hosts[0].netns, "ip", "-o link").contains(DEVICE);
     WAIT.block_until("the device is gone", gone);
     let datagram = inside(&first, || UdpSocket::bind("0.0.0.0:0").unwrap());
     for _ in 0..50 {
         let canary = CANARY.as_bytes();
         datagram.send_to(canary, (overlay.ip(21), 9)).unwrap();
     }
-    lab.hosts[0].apply(want(from_ref(&overlay), 0, 2));
+    lab.hosts[0].apply(desired(from_ref(&overlay), 0, 2));
     assert_eq!(
-        hear(&first, overlay.ip(21), 8080),
+        read_response(&first, overlay.ip(21), 8080),
         format!("{CANARY} 10.0.1.11")
     );
-    ip(&lab.hosts[0].space, &format!("link del {DEVICE}"));
+    ip(&lab.hosts[0].netns, &format!("link del {DEVICE}"));
     WAIT.block_until("the tunnel is restored", || {
         crate::containers::call(&first, overlay.ip(21), 8080).is_ok()
     });
     let packets = capture.end();
-    assert!(!holds(&packets, CANARY), "traffic was sent unencrypted");
+    assert!(
+        !contains_text(&packets, CANARY),
+        "traffic was sent unencrypted"
+    );
     assert_eq!(to_port(&packets, 4789), 0);
     assert!(to_port(&packets, 2378) > 0);
 }
 
 #[test]
 fn kernel_tunnel_needs_no_process_and_leaves_nothing_behind() {
-    if !kernel_can() {
+    if !kernel_has_wireguard() {
         return;
     }
     let (mut lab, overlay, first, second) = pair(true);
     let _server = Server::start(&second, 8080, "b");
     let call = || crate::containers::call(&first, overlay.ip(21), 8080);
-    hear(&first, overlay.ip(21), 8080);
-    let before = device(&lab.hosts[0].space);
+    read_response(&first, overlay.ip(21), 8080);
+    let before = device(&lab.hosts[0].netns);
     assert!(before.contains("wireguard"), "{before}");
     lab.hosts[0].stop();
     assert!(call().is_ok(), "it was removed when its process exited");
-    lab.hosts[0].apply(want(from_ref(&overlay), 0, 2));
+    lab.hosts[0].apply(desired(from_ref(&overlay), 0, 2));
     assert_eq!(
-        device(&lab.hosts[0].space),
+        device(&lab.hosts[0].netns),
         before,
         "the device was recreated"
     );
     assert!(call().is_ok());
 
-    ip(&lab.hosts[0].space, &format!("link del {DEVICE}"));
+    ip(&lab.hosts[0].netns, &format!("link del {DEVICE}"));
     WAIT.block_until("the tunnel is restored", || call().is_ok());
 
     // Switch to user space and back, as after a change of kernel.
@@ -283,8 +295,8 @@ fn kernel_tunnel_needs_no_process_and_leaves_nothing_behind() {
         let mut other = overlay.clone();
         other.in_user_space = in_user_space;
         lab.hosts[0].stop();
-        lab.hosts[0].apply(want(from_ref(&other), 0, 2));
-        let device = device(&lab.hosts[0].space);
+        lab.hosts[0].apply(desired(from_ref(&other), 0, 2));
+        let device = device(&lab.hosts[0].netns);
         assert!(device.contains(kind), "{device}");
         WAIT.block_until(
             "traffic resumes over the other tunnel implementation",
@@ -292,12 +304,12 @@ fn kernel_tunnel_needs_no_process_and_leaves_nothing_behind() {
         );
     }
     lab.hosts[0].remove();
-    assert!(!exec(&lab.hosts[0].space, "ip", "-o link").contains(DEVICE));
+    assert!(!exec(&lab.hosts[0].netns, "ip", "-o link").contains(DEVICE));
 }
 
 #[test]
 fn keys_change_under_load_and_nothing_is_lost() {
-    for in_user_space in ways() {
+    for in_user_space in supported_combinations() {
         change_keys(in_user_space);
     }
 }
@@ -305,10 +317,10 @@ fn keys_change_under_load_and_nothing_is_lost() {
 fn change_keys(in_user_space: &'static [usize]) {
     let (mut lab, overlay, first, second) = pair_with(true, in_user_space);
     let _server = Server::start(&second, 8080, "b");
-    hear(&first, overlay.ip(21), 8080);
+    read_response(&first, overlay.ip(21), 8080);
     let load = Load::start(&first, overlay.ip(21), 8080);
     let wanted = |host: usize, keys: &[PrivateKey; 2], ours: &[usize], theirs: &[usize]| {
-        let mut wanted = want(from_ref(&overlay), host, 2);
+        let mut wanted = desired(from_ref(&overlay), host, 2);
         let mut tunnel = overlay.tunnel(host, 2);
         let own = |which: &usize| keys[*which].clone();
         match host {

@@ -35,9 +35,9 @@ fn exchange(stream: &TcpStream, bytes: &[u8]) -> Vec<u8> {
     received
 }
 
-/// Returns the number of TCP segments that arrived in `space` with a wrong checksum.
-fn checksum_errors(space: &str) -> String {
-    let counters = exec(space, "cat", "/proc/net/snmp");
+/// Returns the number of TCP segments that arrived in `netns` with a wrong checksum.
+fn checksum_errors(netns: &str) -> String {
+    let counters = exec(netns, "cat", "/proc/net/snmp");
     let mut tcp = counters.lines().filter(|line| line.starts_with("Tcp:"));
     let mut fields = || tcp.next().unwrap().split(' ');
     let mut counters = fields().zip(fields());

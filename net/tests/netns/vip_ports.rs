@@ -7,9 +7,11 @@ use net::balance::{
     AddressBlock, DesiredPolicy, DesiredPort, DesiredRule, DesiredVipPort, Protocol,
 };
 
-use crate::containers::{Datagrams, Load, Server, assert_unreachable, call, hear, start_udp};
+use crate::containers::{
+    Datagrams, Load, Server, assert_unreachable, call, read_response, start_udp,
+};
 use crate::lab::{WAIT, exec, inside};
-use crate::site::{CLIENT, DRAWS, Site, said, set};
+use crate::site::{CLIENT, SAMPLE_CALLS, Site, distinct_responses, set};
 use crate::wants::vip;
 
 /// Returns port 80 of the VIP `.100`, with the last address byte and the port of each backend.
@@ -46,12 +48,15 @@ fn apply(site: &mut Site, ports: &[DesiredVipPort]) {
     let published: Vec<_> = published.collect();
     let vips = [site.vip(&[]), vip(&site.overlay, 101, &site.held)];
     for host in 0..3 {
-        let mut want = site.want(host, &vips, &published);
-        want.balance.vip_ports = ports.to_vec();
+        let mut desired = site.desired(host, &vips, &published);
+        desired.balance.vip_ports = ports.to_vec();
         let to_nodes = ports.iter().any(|port| port.to_nodes);
-        want.balance.relayed_ports.extend(to_nodes.then_some(8000));
-        want.balance.switchable = [vips[0].address].into();
-        site.lab.hosts[host].apply(want);
+        desired
+            .balance
+            .relayed_ports
+            .extend(to_nodes.then_some(8000));
+        desired.balance.switchable = [vips[0].address].into();
+        site.lab.hosts[host].apply(desired);
     }
 }
 
@@ -77,13 +82,15 @@ fn each_backend_is_reached_on_its_own_port_and_other_ports_are_refused() {
     apply(&mut site, &[port]);
     let caller = &site.containers[0];
     for (vip, own) in both(&site, 100).into_iter().zip(both(&site, 11)) {
-        let replies = said(DRAWS, || hear(caller, vip, 80));
+        let replies = distinct_responses(SAMPLE_CALLS, || read_response(caller, vip, 80));
         assert_eq!(
             replies,
             set(&[&format!("blue {own}"), &format!("green {own}")])
         );
         // A backend that picks itself is served too.
-        let replies = said(DRAWS, || name(&hear(&site.containers[1], vip, 80)));
+        let replies = distinct_responses(SAMPLE_CALLS, || {
+            name(&read_response(&site.containers[1], vip, 80))
+        });
         assert_eq!(replies, set(&["blue", "green"]));
         for port in [8080, 8081, 8000] {
             let refused = call(caller, vip, port).unwrap_err();
@@ -97,11 +104,13 @@ fn each_backend_is_reached_on_its_own_port_and_other_ports_are_refused() {
         (IpAddr::from(host.address), CLIENT),
         (host.address6.into(), "fd77::63"),
     ] {
-        let replies = said(DRAWS, || hear(&outside, address, 8000));
+        let replies = distinct_responses(SAMPLE_CALLS, || read_response(&outside, address, 8000));
         let expected = [format!("blue {client}"), format!("green {client}")];
         assert_eq!(replies, expected.into());
     }
-    let relayed = said(DRAWS, || hear(&host.space, Ipv6Addr::LOCALHOST, 8000));
+    let relayed = distinct_responses(SAMPLE_CALLS, || {
+        read_response(&host.netns, Ipv6Addr::LOCALHOST, 8000)
+    });
     assert_eq!(relayed, set(&["blue 10.0.1.3", "green 10.0.1.3"]));
 }
 
@@ -112,8 +121,8 @@ fn a_sticky_port_keeps_a_client_on_one_backend() {
     let mut port = mapped(&site, Protocol::Tcp, &[(12, 8081), (21, 8082)]);
     port.sticky = true;
     apply(&mut site, &[port]);
-    let replies = said(DRAWS, || {
-        hear(&site.containers[0], site.overlay.ip(100), 80)
+    let replies = distinct_responses(SAMPLE_CALLS, || {
+        read_response(&site.containers[0], site.overlay.ip(100), 80)
     });
     assert_eq!(replies.len(), 1, "{replies:?}");
 }
@@ -124,7 +133,7 @@ fn switching_backends_fails_no_request_and_changes_no_rule() {
     let _servers = serve(&site);
     let ports = [(12, 8081), (21, 8082)].map(|it| [mapped(&site, Protocol::Tcp, &[it])]);
     apply(&mut site, &ports[0]);
-    let host = site.lab.hosts[0].space.clone();
+    let host = site.lab.hosts[0].netns.clone();
     let rules = || exec(&host, "nft", "--terse --handle list ruleset");
     let before = rules();
     let caller = site.containers[0].clone();
@@ -132,7 +141,7 @@ fn switching_backends_fails_no_request_and_changes_no_rule() {
     let outer = Load::start(&site.lab.outside(), site.lab.hosts[2].address, 8000);
     for round in 1..=10 {
         apply(&mut site, &ports[round % 2]);
-        let replies = hear(&caller, site.overlay.ip(100), 80);
+        let replies = read_response(&caller, site.overlay.ip(100), 80);
         assert_eq!(name(&replies), ["blue", "green"][round % 2]);
     }
     for load in [v4, v6, outer] {
@@ -182,7 +191,7 @@ fn lost_elements_are_reported_and_restored() {
     apply(&mut site, &[port]);
     let host = &mut site.lab.hosts[0];
     assert_eq!(host.compare(), [""; 0]);
-    exec(&host.space, "nft", "flush map ip swarmr port_backends_vip");
+    exec(&host.netns, "nft", "flush map ip swarmr port_backends_vip");
     let drift = "restore port_backends_vip: 1 elements are missing, 0 are unexpected";
     // The periodic check may be first.
     assert!(
@@ -191,7 +200,7 @@ fn lost_elements_are_reported_and_restored() {
             .contains(&drift.to_owned())
     );
     host.reconcile();
-    let replies = hear(&site.containers[0], site.overlay.ip(100), 80);
+    let replies = read_response(&site.containers[0], site.overlay.ip(100), 80);
     assert_eq!(replies, "green 10.0.1.11");
 }
 
@@ -206,7 +215,7 @@ fn to_hosts(site: &Site, protocol: Protocol, hosts: &[usize]) -> DesiredVipPort 
 
 fn serve_on_hosts(site: &Site) -> [Server; 2] {
     [(0, "first"), (1, "second")]
-        .map(|(at, name)| Server::start(&site.lab.hosts[at].space, 6443, name))
+        .map(|(at, name)| Server::start(&site.lab.hosts[at].netns, 6443, name))
 }
 
 #[test]
@@ -214,20 +223,24 @@ fn a_port_leads_to_this_node_and_to_others_without_opening_the_host() {
     let mut site = Site::new();
     let _servers = serve_on_hosts(&site);
     for host in &site.lab.hosts {
-        exec(&host.space, "iptables", "-P FORWARD DROP");
+        exec(&host.netns, "iptables", "-P FORWARD DROP");
     }
     let port = to_hosts(&site, Protocol::Tcp, &[0, 1]);
     apply(&mut site, &[port]);
     let vip = site.overlay.ip(100);
     let hosts = &site.lab.hosts;
-    let replies = said(DRAWS, || hear(&site.containers[0], vip, 80));
+    let replies = distinct_responses(SAMPLE_CALLS, || read_response(&site.containers[0], vip, 80));
     assert_eq!(replies, set(&["first 10.0.1.11", "second 192.168.77.1"]));
     assert_unreachable(&site.containers[0], hosts[0].address, 6443);
     for host in [0, 2] {
-        let replies = said(DRAWS, || name(&hear(&hosts[host].space, vip, 80)));
+        let replies = distinct_responses(SAMPLE_CALLS, || {
+            name(&read_response(&hosts[host].netns, vip, 80))
+        });
         assert_eq!(replies, set(&["first", "second"]));
         let outside = site.lab.outside();
-        let relayed = said(DRAWS, || name(&hear(&outside, hosts[host].address, 8000)));
+        let relayed = distinct_responses(SAMPLE_CALLS, || {
+            name(&read_response(&outside, hosts[host].address, 8000))
+        });
         assert_eq!(relayed, set(&["first", "second"]));
     }
     assert_eq!(site.lab.hosts[0].compare(), [""; 0]);
@@ -236,8 +249,8 @@ fn a_port_leads_to_this_node_and_to_others_without_opening_the_host() {
 #[test]
 fn a_flow_leaves_a_node_that_is_no_longer_a_backend() {
     let mut site = Site::new();
-    start_udp(&site.lab.hosts[1].space, 6443, "second");
-    start_udp(&site.lab.hosts[2].space, 6443, "third");
+    start_udp(&site.lab.hosts[1].netns, 6443, "second");
+    start_udp(&site.lab.hosts[2].netns, 6443, "third");
     let [before, after] = [1, 2].map(|host| [to_hosts(&site, Protocol::Udp, &[host])]);
     apply(&mut site, &before);
     let flow = Datagrams::new(&site.containers[0], site.overlay.ip(100), 80);
@@ -253,10 +266,10 @@ fn a_range_in_a_policy_allows_nodes_only_if_the_rule_says_so() {
     let nodes = Vec::from_iter(site.lab.hosts.iter().map(|it| IpAddr::from(it.address)));
     let vip = site.overlay.ip(100);
     for (backend, blocks_match_nodes) in [(0, true), (1, true), (0, false), (1, false)] {
-        let mut want = site.want(0, &[site.vip(&[])], &[]);
-        want.balance.vip_ports = vec![to_hosts(&site, Protocol::Tcp, &[backend])];
-        want.policies.node_addresses.clone_from(&nodes);
-        want.policies.policies = vec![DesiredPolicy {
+        let mut desired = site.desired(0, &[site.vip(&[])], &[]);
+        desired.balance.vip_ports = vec![to_hosts(&site, Protocol::Tcp, &[backend])];
+        desired.policies.node_addresses.clone_from(&nodes);
+        desired.policies.policies = vec![DesiredPolicy {
             addresses: vec![site.overlay.ip(11)],
             egress: Some(vec![DesiredRule {
                 blocks: vec![AddressBlock::single(nodes[backend])],
@@ -265,10 +278,10 @@ fn a_range_in_a_policy_allows_nodes_only_if_the_rule_says_so() {
             }]),
             ..DesiredPolicy::default()
         }];
-        site.lab.hosts[0].apply(want);
+        site.lab.hosts[0].apply(desired);
         if blocks_match_nodes {
             assert_eq!(
-                name(&hear(&site.containers[0], vip, 80)),
+                name(&read_response(&site.containers[0], vip, 80)),
                 ["first", "second"][backend]
             )
         } else {

@@ -78,7 +78,7 @@ impl Overlay {
         self.ip(1 + u8::try_from(host).unwrap())
     }
 
-    fn want(&self, host: usize, hosts: usize) -> DesiredNetwork {
+    fn desired(&self, host: usize, hosts: usize) -> DesiredNetwork {
         let peers = (0..hosts).filter(|peer| *peer != host);
         let remote = |(_, at): &&(u8, usize)| *at != host;
         DesiredNetwork {
@@ -131,8 +131,8 @@ impl Overlay {
     }
 
     fn table(&self, host: usize) -> DnsNetwork {
-        let addresses = |lasts: &Vec<u8>| {
-            let addresses = lasts.iter().map(|last| self.ip(*last).into());
+        let addresses = |last_octets: &Vec<u8>| {
+            let addresses = last_octets.iter().map(|last| self.ip(*last).into());
             addresses.collect()
         };
         DnsNetwork {
@@ -144,7 +144,7 @@ impl Overlay {
             names: self
                 .names
                 .iter()
-                .map(|(name, lasts)| ((*name).to_owned(), addresses(lasts)))
+                .map(|(name, last_octets)| ((*name).to_owned(), addresses(last_octets)))
                 .collect(),
             pointers: BTreeMap::new(),
             served: BTreeMap::new(),
@@ -156,14 +156,14 @@ impl Overlay {
 }
 
 /// Returns the desired state for `host` of `hosts`, without services.
-pub(crate) fn want(overlays: &[Overlay], host: usize, hosts: usize) -> DesiredState {
+pub(crate) fn desired(overlays: &[Overlay], host: usize, hosts: usize) -> DesiredState {
     DesiredState {
         tunnel: overlays
             .iter()
             .find(|it| it.encrypted)
             .map(|it| it.tunnel(host, hosts)),
         overlay: DesiredOverlay {
-            networks: overlays.iter().map(|it| it.want(host, hosts)).collect(),
+            networks: overlays.iter().map(|it| it.desired(host, hosts)).collect(),
         },
         balance: DesiredBalancing::default(),
         policies: DesiredPolicies::default(),

@@ -58,25 +58,25 @@ impl<T> Histogram<T> {
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats {
             samples: self.counts.iter().sum(),
-            p0_1: self.not_exceeded_by(1),
-            p1: self.not_exceeded_by(10),
-            p5: self.not_exceeded_by(50),
-            p10: self.not_exceeded_by(100),
-            p50: self.not_exceeded_by(500),
-            p90: self.not_exceeded_by(900),
-            p99: self.not_exceeded_by(990),
-            p99_9: self.not_exceeded_by(999),
+            p0_1: self.quantile_upper_bound(1),
+            p1: self.quantile_upper_bound(10),
+            p5: self.quantile_upper_bound(50),
+            p10: self.quantile_upper_bound(100),
+            p50: self.quantile_upper_bound(500),
+            p90: self.quantile_upper_bound(900),
+            p99: self.quantile_upper_bound(990),
+            p99_9: self.quantile_upper_bound(999),
         }
     }
 
     /// Returns the upper bound of the bucket that contains the given quantile.
-    fn not_exceeded_by(&self, thousandths: u128) -> u64 {
+    fn quantile_upper_bound(&self, thousandths: u128) -> u64 {
         let all: u128 = self.counts.iter().map(|count| u128::from(*count)).sum();
         let mut seen = 0;
         for (bits, count) in self.counts.iter().enumerate() {
             seen += u128::from(*count);
             if seen * 1000 >= all * thousandths && seen > 0 {
-                return largest_of(bits);
+                return max_for_bits(bits);
             }
         }
         0
@@ -84,7 +84,7 @@ impl<T> Histogram<T> {
 }
 
 /// Returns the largest value that fits in `bits` bits.
-fn largest_of(bits: usize) -> u64 {
+fn max_for_bits(bits: usize) -> u64 {
     let unused = u32::try_from(BUCKETS - 1 - bits).unwrap_or(0);
     u64::MAX.checked_shr(unused).unwrap_or(0)
 }
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smallest_and_the_largest_value_have_their_places() {
+    fn extreme_values_have_buckets() {
         let mut histogram = Histogram::<()>::new();
         histogram.record(0);
         assert_eq!(histogram.percentile_stats().p99_9, 0);

@@ -25,13 +25,13 @@ const MAX_IN_FLIGHT: usize = 4;
 const LINGER: Duration = Duration::from_millis(1);
 
 type Request = AppendEntriesRequest<TypeConfig>;
-pub(crate) type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+pub(crate) type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 struct Appends<'a, S> {
     link: &'a Link,
     /// `None` once no more requests will be sent.
     requests: Option<S>,
-    sent: FuturesUnordered<BoxFuture<'a, Answered>>,
+    sent: FuturesUnordered<BoxFuture<'a, CompletedAppend>>,
     /// Whether a request in flight carries entries.
     has_entries: bool,
     /// Number of requests sent.
@@ -40,25 +40,25 @@ struct Appends<'a, S> {
     awaited: Vec<(u64, Option<LogId>)>,
     /// Whether a response was withheld from openraft (see `is_ambiguous`). No request is sent until
     /// another response has been passed on.
-    is_owed: bool,
+    is_response_withheld: bool,
     /// The commit index of the last request, if that request carried entries.
     commit_sent_with_entries: Option<u64>,
 }
 
-struct Answered {
+struct CompletedAppend {
     number: u64,
     last: Option<LogId>,
-    answer: Answer,
+    answer: AppendResult,
     had_entries: bool,
     /// Whether the request was fully accepted, so that the next one may build on it.
-    is_whole: bool,
+    is_fully_accepted: bool,
 }
 
 /// Sends requests as they arrive. The stream ends after the first one that is not fully accepted.
 pub(crate) fn send<'a>(
     link: &'a Link,
     requests: impl Stream<Item = Request> + Send + Unpin + 'a,
-) -> BoxStream<'a, Answer> {
+) -> BoxStream<'a, AppendResult> {
     let appends = Appends {
         link,
         requests: Some(requests),
@@ -66,7 +66,7 @@ pub(crate) fn send<'a>(
         has_entries: false,
         count: 0,
         awaited: Vec::new(),
-        is_owed: false,
+        is_response_withheld: false,
         commit_sent_with_entries: None,
     };
     stream::unfold(appends, Appends::next).boxed()
@@ -74,22 +74,23 @@ pub(crate) fn send<'a>(
 
 impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
     /// Sends pending requests until a response is ready.
-    async fn next(mut self) -> Option<(Answer, Self)> {
+    async fn next(mut self) -> Option<(AppendResult, Self)> {
         while self.requests.is_some() || !self.sent.is_empty() {
-            let has_room = !self.has_entries && !self.is_owed && self.sent.len() < MAX_IN_FLIGHT;
+            let has_room =
+                !self.has_entries && !self.is_response_withheld && self.sent.len() < MAX_IN_FLIGHT;
             tokio::select! {
                 biased;
                 Some(answered) = self.sent.next() => {
                     self.has_entries &= !answered.had_entries;
                     self.awaited.retain(|(number, _)| *number != answered.number);
-                    if !answered.is_whole {
+                    if !answered.is_fully_accepted {
                         self.requests = None;
                         self.sent.clear();
                     } else if self.is_ambiguous(&answered) {
-                        self.is_owed = true;
+                        self.is_response_withheld = true;
                         continue;
                     }
-                    self.is_owed = false;
+                    self.is_response_withheld = false;
                     return Some((answered.answer, self));
                 }
                 request = next(self.requests.as_mut().filter(|_| has_room)) => match request {
@@ -122,7 +123,7 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
         let following = tokio::select! {
             biased;
             following = next(self.requests.as_mut()) => following,
-            () = self.link.announced_beyond(leader_commit) => return request,
+            () = self.link.wait_announced_after(leader_commit) => return request,
             () = tokio::time::sleep(LINGER) => return request,
         };
         following.unwrap_or_else(|| {
@@ -135,7 +136,7 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
     /// treats one response as acknowledging all requests with that log ID, and starts the leader's
     /// lease at the send time of the newest. The follower may not have received that one yet, so
     /// the response must be withheld.
-    fn is_ambiguous(&self, answered: &Answered) -> bool {
+    fn is_ambiguous(&self, answered: &CompletedAppend) -> bool {
         let mut awaited = self.awaited.iter();
         awaited.any(|(number, last)| *number > answered.number && *last == answered.last)
     }
@@ -155,26 +156,26 @@ async fn next(requests: Option<&mut (impl Stream<Item = Request> + Unpin)>) -> O
     }
 }
 
-async fn ask(link: &Link, number: u64, request: Request) -> Answered {
+async fn ask(link: &Link, number: u64, request: Request) -> CompletedAppend {
     let had_entries = !request.entries.is_empty();
     let before = request.prev_log_id;
     let last = last(&request);
-    let (answer, is_whole) = match link.append(request).await {
+    let (answer, is_fully_accepted) = match link.append(request).await {
         Ok(response) => {
             let is_cut =
                 matches!(&response, AppendEntriesResponse::PartialSuccess(taken) if *taken != last);
             let result = response.into_stream_result(before, last);
-            let is_whole = result.is_ok() && !is_cut;
-            (Ok(result), is_whole)
+            let is_fully_accepted = result.is_ok() && !is_cut;
+            (Ok(result), is_fully_accepted)
         }
         Err(error) => (Err(error), false),
     };
-    Answered {
+    CompletedAppend {
         number,
         last,
         answer,
         had_entries,
-        is_whole,
+        is_fully_accepted,
     }
 }
 

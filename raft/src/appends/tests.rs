@@ -34,9 +34,9 @@ impl Call {
 }
 
 /// A transport that passes each call to the test, which decides when to respond.
-struct Held(mpsc::UnboundedSender<Call>);
+struct ManualTransport(mpsc::UnboundedSender<Call>);
 
-impl Transport for Held {
+impl Transport for ManualTransport {
     fn call(
         &self,
         _: &Member,
@@ -58,19 +58,19 @@ async fn link() -> (Network, Link, mpsc::UnboundedReceiver<Call>) {
     let (held, calls) = mpsc::unbounded_channel();
     let (_, status) = watch::channel(Status::unknown(1));
     let timing = AdaptiveTiming::new(Timing::lan(), Arc::default());
-    let mut network = Network::new(1, timing, Arc::new(Held(held)), status);
+    let mut network = Network::new(1, timing, Arc::new(ManualTransport(held)), status);
     let link = network.new_client(2, &Contact::default()).await;
     (network, link, calls)
 }
 
 /// Sends `requests` and then stays pending forever.
-fn send_all<const N: usize>(link: &Link, requests: [Request; N]) -> BoxStream<'_, Answer> {
+fn send_all<const N: usize>(link: &Link, requests: [Request; N]) -> BoxStream<'_, AppendResult> {
     let requests = stream::iter(requests).chain(stream::pending());
     send(link, requests)
 }
 
 /// Builds a commit notification for a follower that has entry 5.
-fn news(committed: u64) -> Request {
+fn commit_notification(committed: u64) -> Request {
     Request {
         vote: Vote::from_leader_id(log_id(1, 1, 0).leader_id, true),
         prev_log_id: Some(log_id(1, 1, 5)),
@@ -87,13 +87,13 @@ fn entry(index: u64) -> Request {
             log_id: log_id(1, 1, index),
             payload: Payload::Blank,
         }],
-        ..news(index - 1)
+        ..commit_notification(index - 1)
     }
 }
 
 /// Responds to the first request and lets the stream pick up the next one.
 async fn pass_first(
-    answers: &mut BoxStream<'_, Answer>,
+    answers: &mut BoxStream<'_, AppendResult>,
     calls: &mut mpsc::UnboundedReceiver<Call>,
 ) {
     assert!(poll!(answers.next()).is_pending());
@@ -103,9 +103,9 @@ async fn pass_first(
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_answer_to_one_message_counts_for_no_later_one() {
+async fn response_does_not_acknowledge_later_requests() {
     let (_, link, mut calls) = link().await;
-    let mut answers = send_all(&link, [news(4), news(5)]);
+    let mut answers = send_all(&link, [commit_notification(4), commit_notification(5)]);
     let mut answer = answers.next();
     assert!(poll!(&mut answer).is_pending());
     let [first, second] = [calls.try_recv().unwrap(), calls.try_recv().unwrap()];
@@ -119,20 +119,20 @@ async fn the_answer_to_one_message_counts_for_no_later_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn entries_that_follow_at_once_take_the_place_of_news() {
+async fn new_entries_replace_a_pending_commit_notification() {
     let (_, link, mut calls) = link().await;
-    let mut answers = send_all(&link, [entry(5), news(5), entry(6)]);
+    let mut answers = send_all(&link, [entry(5), commit_notification(5), entry(6)]);
     pass_first(&mut answers, &mut calls).await;
     assert_eq!(calls.try_recv().unwrap().request.entries.len(), 1);
     assert!(calls.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn news_that_nothing_follows_goes_by_itself() {
+async fn lone_commit_notification_is_sent_after_linger() {
     let (network, link, mut calls) = link().await;
     // The request with the entry already carries this commit index.
     network.announce(4);
-    let mut answers = send_all(&link, [entry(5), news(5)]);
+    let mut answers = send_all(&link, [entry(5), commit_notification(5)]);
     pass_first(&mut answers, &mut calls).await;
     assert!(calls.is_empty());
     tokio::time::sleep(2 * LINGER).await;
@@ -142,9 +142,9 @@ async fn news_that_nothing_follows_goes_by_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn news_that_is_announced_goes_at_once() {
+async fn announced_commit_is_sent_immediately() {
     let (network, link, mut calls) = link().await;
-    let mut answers = send_all(&link, [entry(5), news(5)]);
+    let mut answers = send_all(&link, [entry(5), commit_notification(5)]);
     pass_first(&mut answers, &mut calls).await;
     network.announce(5);
     assert!(poll!(answers.next()).is_pending());

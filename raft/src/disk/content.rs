@@ -13,7 +13,7 @@ const SECTOR_BYTES: u64 = 512;
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Content {
     now: Arc<Vec<u8>>,
-    kept: Arc<Vec<u8>>,
+    durable: Arc<Vec<u8>>,
     /// Unsynced changes, oldest first.
     pending: Vec<Change>,
 }
@@ -54,8 +54,8 @@ impl Content {
         }
         let mut offset = offset;
         while !rest.is_empty() {
-            let room = (SECTOR_BYTES - offset % SECTOR_BYTES) as usize;
-            let bytes = rest.split_to(room.min(rest.len()));
+            let sector_remaining = (SECTOR_BYTES - offset % SECTOR_BYTES) as usize;
+            let bytes = rest.split_to(sector_remaining.min(rest.len()));
             let next = offset + bytes.len() as u64;
             self.change(Change::Bytes { offset, bytes });
             offset = next;
@@ -68,23 +68,23 @@ impl Content {
     }
 
     pub(super) fn sync(&mut self) {
-        let kept = Arc::make_mut(&mut self.kept);
+        let durable = Arc::make_mut(&mut self.durable);
         for change in self.pending.drain(..) {
-            change.apply(kept);
+            change.apply(durable);
         }
     }
 
     /// Simulates a failed sync. Every second change reaches the disk. The rest never will, but
     /// remain readable from the cache.
     pub(super) fn sync_half(&mut self) {
-        let kept = Arc::make_mut(&mut self.kept);
+        let durable = Arc::make_mut(&mut self.durable);
         for change in self.pending.drain(..).step_by(2) {
-            change.apply(kept);
+            change.apply(durable);
         }
     }
 
     pub(super) fn drop_cache(&mut self) {
-        let mut now = (*self.kept).clone();
+        let mut now = (*self.durable).clone();
         for change in &self.pending {
             change.apply(&mut now);
         }
@@ -101,7 +101,7 @@ impl Content {
     /// Returns the content after a power cut. `fates` specifies which unsynced changes reached the
     /// disk.
     pub(super) fn cut(&self, fates: &mut impl Iterator<Item = Fate>) -> Self {
-        let mut found = self.kept.clone();
+        let mut found = self.durable.clone();
         let mut end = None;
         for (change, outcome) in self.pending.iter().zip(fates) {
             match (change, outcome) {
@@ -117,20 +117,20 @@ impl Content {
         }
         if let Some(end) = end {
             // A torn write cannot truncate data that was already durable.
-            let length = self.kept.len().max(end as usize);
+            let length = self.durable.len().max(end as usize);
             Arc::make_mut(&mut found).truncate(length);
         }
         Self {
             now: found.clone(),
-            kept: found,
+            durable: found,
             pending: Vec::new(),
         }
     }
 
     /// Corrupts the durable bytes and returns whether they changed.
     pub(super) fn damage(&mut self, damage: Damage) -> bool {
-        let before = self.kept.clone();
-        let bytes = Arc::make_mut(&mut self.kept);
+        let before = self.durable.clone();
+        let bytes = Arc::make_mut(&mut self.durable);
         match damage {
             Damage::Flip { offset, bit } => {
                 if let Some(byte) = bytes.get_mut(offset as usize) {
@@ -144,7 +144,7 @@ impl Content {
             }
             Damage::End { offset } => bytes.truncate(offset as usize),
         }
-        let is_changed = before != self.kept;
+        let is_changed = before != self.durable;
         self.drop_cache();
         is_changed
     }

@@ -69,7 +69,7 @@ enum Kind {
 impl SimDisk {
     /// Creates a disk that contains `volume`.
     pub fn holding(mut volume: Volume) -> Self {
-        volume.forget_unnamed(&BTreeMap::new());
+        volume.free_unlinked(&BTreeMap::new());
         let state = State {
             volume,
             ..State::default()
@@ -206,8 +206,9 @@ impl State {
         if self.is_full && kind == Kind::Write {
             return Some(Fault::Full);
         }
-        let is_due =
-            |(from, fault): &(u64, Fault)| *from <= self.operations && fault.hits() == kind;
+        let is_due = |(from, fault): &(u64, Fault)| {
+            *from <= self.operations && fault.operation_kind() == kind
+        };
         let (_, fault) = self.faults.remove(self.faults.iter().position(is_due)?);
         self.is_full |= fault == Fault::Full;
         *self.fired.entry(fault).or_default() += 1;
@@ -216,7 +217,7 @@ impl State {
 }
 
 impl Fault {
-    const fn hits(self) -> Kind {
+    const fn operation_kind(self) -> Kind {
         match self {
             Self::Write | Self::ShortWrite | Self::Full => Kind::Write,
             Self::Sync => Kind::Sync,
@@ -377,7 +378,7 @@ impl Drop for SimFile {
             *times -= 1;
             if *times == 0 {
                 state.open.remove(&self.id);
-                state.volume.forget_unnamed(&state.open);
+                state.volume.free_unlinked(&state.open);
             }
         }
     }

@@ -13,7 +13,7 @@ fn write(file: &DiskPath, bytes: &[u8]) {
 }
 
 /// Returns every content that a file may have after a power cut.
-fn found(disk: &SimDisk, path: &str) -> BTreeSet<Option<Vec<u8>>> {
+fn possible_contents(disk: &SimDisk, path: &str) -> BTreeSet<Option<Vec<u8>>> {
     let volume = disk.volume();
     let count = volume.unsynced().len();
     let cuts = (0..(1u32 << count)).map(|kept| {
@@ -25,7 +25,7 @@ fn found(disk: &SimDisk, path: &str) -> BTreeSet<Option<Vec<u8>>> {
 }
 
 #[test]
-fn both_disks_answer_alike() {
+fn real_and_simulated_disks_behave_alike() {
     let dir = tempfile::tempdir().unwrap();
     for root in [SimDisk::default().path("/root"), dir.path().into()] {
         let below = root.join("a").join("b");
@@ -64,7 +64,7 @@ fn both_disks_answer_alike() {
 }
 
 #[test]
-fn of_unsynced_sectors_any_may_be_there() {
+fn any_subset_of_unsynced_sectors_may_survive() {
     let disk = SimDisk::default();
     let file = disk.path("/file");
     write(&file, &[1; 512]);
@@ -75,7 +75,7 @@ fn of_unsynced_sectors_any_may_be_there() {
         let bytes = parts.iter().flat_map(|(byte, times)| vec![*byte; *times]);
         Some(bytes.collect::<Vec<u8>>())
     };
-    let wanted = [
+    let expected = [
         parts(&[(1, 512)]),
         parts(&[(1, 512), (2, 512)]),
         parts(&[(1, 512), (2, 600)]),
@@ -83,11 +83,11 @@ fn of_unsynced_sectors_any_may_be_there() {
         parts(&[(1, 512), (0, 600)]),
         parts(&[(1, 512), (2, 512), (0, 88)]),
     ];
-    assert_eq!(found(&disk, "/file"), BTreeSet::from(wanted));
+    assert_eq!(possible_contents(&disk, "/file"), BTreeSet::from(expected));
 }
 
 #[test]
-fn a_name_lasts_once_its_directory_is_synced() {
+fn directory_entry_is_durable_after_directory_sync() {
     let disk = SimDisk::default();
     let old = disk.path("/dir/old");
     let new = disk.path("/dir/new");
@@ -96,17 +96,23 @@ fn a_name_lasts_once_its_directory_is_synced() {
     old.open(Open::Write).unwrap().sync_data().unwrap();
     let there = Some(b"x".to_vec());
     let maybe = BTreeSet::from([None, there.clone()]);
-    assert_eq!(found(&disk, "/dir/old"), maybe);
+    assert_eq!(possible_contents(&disk, "/dir/old"), maybe);
     old.parent().sync_dir().unwrap();
-    assert!(found(&disk, "/dir/old").contains(&None), "nor is /dir kept");
+    assert!(
+        possible_contents(&disk, "/dir/old").contains(&None),
+        "nor is /dir kept"
+    );
     old.parent().parent().sync_dir().unwrap();
-    assert_eq!(found(&disk, "/dir/old"), BTreeSet::from([there]));
+    assert_eq!(
+        possible_contents(&disk, "/dir/old"),
+        BTreeSet::from([there])
+    );
     old.rename(&new).unwrap();
-    assert_eq!(found(&disk, "/dir/new"), maybe);
+    assert_eq!(possible_contents(&disk, "/dir/new"), maybe);
     old.parent().sync_dir().unwrap();
-    assert_eq!(found(&disk, "/dir/old"), BTreeSet::from([None]));
+    assert_eq!(possible_contents(&disk, "/dir/old"), BTreeSet::from([None]));
     new.remove().unwrap();
-    assert_eq!(found(&disk, "/dir/new"), maybe);
+    assert_eq!(possible_contents(&disk, "/dir/new"), maybe);
 }
 
 #[test]
@@ -178,7 +184,7 @@ fn power_cut_invalidates_old_handles() {
 }
 
 #[test]
-fn a_process_ends_before_the_operation_that_it_is_not_to_see() {
+fn process_crashes_before_the_scheduled_operation() {
     let disk = SimDisk::default();
     let file = disk.path("/file").open(Open::New).unwrap();
     disk.end_before(disk.operations() + 1);

@@ -18,9 +18,9 @@ pub struct Volume {
     next_file: FileId,
     names: Names,
     /// The directory entries that are durable.
-    kept_names: Names,
+    durable_names: Names,
     /// Unsynced changes to directory entries, oldest first.
-    pending: Vec<Naming>,
+    pending: Vec<DirChange>,
 }
 
 type Names = BTreeMap<PathBuf, Node>;
@@ -33,7 +33,7 @@ enum Node {
 
 /// A change to the entries of one directory.
 #[derive(Clone, Debug, Hash)]
-enum Naming {
+enum DirChange {
     Make(PathBuf, Node),
     Rename(PathBuf, PathBuf, Node),
     Remove(PathBuf),
@@ -98,7 +98,7 @@ impl Volume {
     /// changes beyond its end are lost.
     pub fn cut(&self, fates: &[Fate]) -> Self {
         let mut fates = fates.iter().copied();
-        let mut names = self.kept_names.clone();
+        let mut names = self.durable_names.clone();
         for (change, outcome) in self.pending.iter().zip(&mut fates) {
             if outcome == Fate::Kept {
                 change.apply(&mut names);
@@ -114,11 +114,11 @@ impl Volume {
                 found.names.insert(path, node);
             }
         }
-        found.kept_names = found.names.clone();
+        found.durable_names = found.names.clone();
         for id in self.reachable() {
             found.files.insert(id, self.files[&id].cut(&mut fates));
         }
-        found.forget_unnamed(&BTreeMap::new());
+        found.free_unlinked(&BTreeMap::new());
         found
     }
 
@@ -179,7 +179,7 @@ impl Volume {
                 let id = self.next_file;
                 self.next_file += 1;
                 self.files.insert(id, Content::default());
-                self.change(Naming::Make(path.to_owned(), Node::File(id)));
+                self.change(DirChange::Make(path.to_owned(), Node::File(id)));
                 Ok(id)
             }
         }
@@ -201,7 +201,7 @@ impl Volume {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         self.make_dirs(parent(dir))?;
-        self.change(Naming::Make(dir.to_owned(), Node::Dir));
+        self.change(DirChange::Make(dir.to_owned(), Node::Dir));
         Ok(())
     }
 
@@ -210,14 +210,14 @@ impl Volume {
         if parent(from) != parent(to) || node == Node::Dir {
             return Err(io::ErrorKind::Unsupported.into());
         }
-        self.change(Naming::Rename(from.to_owned(), to.to_owned(), node));
+        self.change(DirChange::Rename(from.to_owned(), to.to_owned(), node));
         Ok(())
     }
 
     pub(super) fn remove(&mut self, path: &Path) -> io::Result<()> {
         match self.names.get(path) {
             Some(Node::File(_)) => {
-                self.change(Naming::Remove(path.to_owned()));
+                self.change(DirChange::Remove(path.to_owned()));
                 Ok(())
             }
             Some(Node::Dir) => Err(io::ErrorKind::IsADirectory.into()),
@@ -230,19 +230,19 @@ impl Volume {
             return Err(absent());
         }
         for change in self.pending.extract_if(.., |change| change.dir() == dir) {
-            change.apply(&mut self.kept_names);
+            change.apply(&mut self.durable_names);
         }
         Ok(())
     }
 
     /// Frees files that are unlinked and not open.
-    pub(super) fn forget_unnamed(&mut self, open: &BTreeMap<FileId, usize>) {
+    pub(super) fn free_unlinked(&mut self, open: &BTreeMap<FileId, usize>) {
         let reachable = self.reachable();
         let is_used = |id: &FileId| reachable.contains(id) || open.contains_key(id);
         self.files.retain(|id, _| is_used(id));
     }
 
-    fn change(&mut self, change: Naming) {
+    fn change(&mut self, change: DirChange) {
         change.apply(&mut self.names);
         self.pending.push(change);
     }
@@ -253,10 +253,10 @@ impl Volume {
 
     /// Returns the files that have a directory entry, or may have one again after a power cut.
     fn reachable(&self) -> BTreeSet<FileId> {
-        let named = self.names.values().chain(self.kept_names.values());
+        let named = self.names.values().chain(self.durable_names.values());
         let made = self.pending.iter().filter_map(|change| match change {
-            Naming::Make(_, node) | Naming::Rename(_, _, node) => Some(node),
-            Naming::Remove(_) => None,
+            DirChange::Make(_, node) | DirChange::Rename(_, _, node) => Some(node),
+            DirChange::Remove(_) => None,
         });
         let files = named.chain(made).filter_map(|node| match node {
             Node::Dir => None,
@@ -266,7 +266,7 @@ impl Volume {
     }
 }
 
-impl Naming {
+impl DirChange {
     fn apply(&self, names: &mut Names) {
         match self {
             Self::Make(path, node) => {

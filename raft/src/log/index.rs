@@ -37,16 +37,16 @@ struct Segment {
 struct Slot {
     id: LogId,
     /// `None` until the writer has flushed the entry.
-    place: Option<Location>,
+    location: Option<Location>,
     payload: Option<Payload>,
 }
 
 /// A cached entry, or its location on disk.
-pub(super) enum Found {
-    Here(Entry),
-    There {
+pub(super) enum EntryLookup {
+    Cached(Entry),
+    OnDisk {
         id: LogId,
-        place: Location,
+        location: Location,
         file: Arc<dyn DiskFile>,
     },
 }
@@ -99,7 +99,7 @@ impl Index {
     }
 
     /// Appends the next entry. The very first entry may have any index.
-    pub(super) fn push(&mut self, entry: Entry, place: Option<Location>) -> io::Result<()> {
+    pub(super) fn push(&mut self, entry: Entry, location: Option<Location>) -> io::Result<()> {
         let index = entry.log_id.index;
         if self.purged.is_none() {
             self.rebase_if_empty(index);
@@ -110,18 +110,18 @@ impl Index {
                 self.next_index().wrapping_sub(1)
             )));
         }
-        if let Some(place) = place {
-            self.note_entry_in(place.segment, index);
+        if let Some(location) = location {
+            self.note_entry_in(location.segment, index);
         }
-        let keep = place.is_none();
+        let keep = location.is_none();
         if keep {
-            self.cached_bytes += weight(&entry.payload);
+            self.cached_bytes += memory_size(&entry.payload);
         } else {
             self.cached_from = index + 1;
         }
         self.slots.push_back(Slot {
             id: entry.log_id,
-            place,
+            location,
             payload: keep.then_some(entry.payload),
         });
         Ok(())
@@ -142,7 +142,7 @@ impl Index {
             let Some(slot) = self.slots.pop_back() else {
                 break;
             };
-            self.cached_bytes -= slot.payload.as_ref().map_or(0, weight);
+            self.cached_bytes -= slot.payload.as_ref().map_or(0, memory_size);
         }
         if self.slots.is_empty() && self.purged.is_none() {
             self.first = next;
@@ -159,7 +159,7 @@ impl Index {
             let Some(slot) = self.slots.pop_front() else {
                 break;
             };
-            self.cached_bytes -= slot.payload.as_ref().map_or(0, weight);
+            self.cached_bytes -= slot.payload.as_ref().map_or(0, memory_size);
             self.first += 1;
         }
         if self.slots.is_empty() {
@@ -170,15 +170,15 @@ impl Index {
     }
 
     /// Records an entry's location on disk, if the entry is still in the log.
-    pub(super) fn placed(&mut self, id: LogId, place: Location) {
-        self.note_entry_in(place.segment, id.index);
+    pub(super) fn set_location(&mut self, id: LogId, location: Location) {
+        self.note_entry_in(location.segment, id.index);
         let Some(position) = id.index.checked_sub(self.first) else {
             return;
         };
         if let Some(slot) = self.slots.get_mut(position as usize)
             && slot.id == id
         {
-            slot.place = Some(place);
+            slot.location = Some(location);
         }
     }
 
@@ -189,10 +189,10 @@ impl Index {
             let Some(slot) = self.slots.get_mut(position) else {
                 return;
             };
-            if slot.place.is_none() {
+            if slot.location.is_none() {
                 return;
             }
-            let freed = slot.payload.take().as_ref().map_or(0, weight);
+            let freed = slot.payload.take().as_ref().map_or(0, memory_size);
             self.cached_bytes -= freed;
             self.cached_from += 1;
         }
@@ -200,26 +200,33 @@ impl Index {
 
     /// Returns the entries in `range`, up to `limit_bytes`. The first entry is included even if it
     /// exceeds the limit.
-    pub(super) fn find(&self, range: Range<u64>, limit_bytes: usize) -> io::Result<Vec<Found>> {
+    pub(super) fn find(
+        &self,
+        range: Range<u64>,
+        limit_bytes: usize,
+    ) -> io::Result<Vec<EntryLookup>> {
         let mut bytes = 0;
         let mut found = Vec::new();
         for index in range.start.max(self.first)..range.end.min(self.next_index()) {
             let slot = &self.slots[(index - self.first) as usize];
-            let (entry, size) = match (&slot.payload, slot.place) {
+            let (entry, size) = match (&slot.payload, slot.location) {
                 (Some(payload), _) => {
                     let entry = Entry {
                         log_id: slot.id,
                         payload: payload.clone(),
                     };
-                    (Found::Here(entry), weight(payload))
+                    (EntryLookup::Cached(entry), memory_size(payload))
                 }
-                (None, Some(place)) => {
-                    let segment = self.segments.get(&place.segment).ok_or_else(|| {
-                        io::Error::other(format!("segment {} is missing", place.segment))
+                (None, Some(location)) => {
+                    let segment = self.segments.get(&location.segment).ok_or_else(|| {
+                        io::Error::other(format!("segment {} is missing", location.segment))
                     })?;
                     let id = slot.id;
                     let file = segment.file.clone();
-                    (Found::There { id, place, file }, place.bytes as usize)
+                    (
+                        EntryLookup::OnDisk { id, location, file },
+                        location.bytes as usize,
+                    )
                 }
                 (None, None) => return Err(io::Error::other(format!("entry {index} is missing"))),
             };
@@ -248,8 +255,12 @@ impl Index {
     /// Returns the approximate size of an entry, or `None` if it is not in the log.
     pub(super) fn entry_bytes(&self, index: u64) -> Option<u64> {
         let slot = self.slots.get(index.checked_sub(self.first)? as usize)?;
-        let written = slot.place.map(|place| u64::from(place.bytes));
-        written.or_else(|| slot.payload.as_ref().map(|payload| weight(payload) as u64))
+        let written = slot.location.map(|location| u64::from(location.bytes));
+        written.or_else(|| {
+            slot.payload
+                .as_ref()
+                .map(|payload| memory_size(payload) as u64)
+        })
     }
 
     pub(super) fn segment_files(&self) -> Vec<Arc<dyn DiskFile>> {
@@ -281,7 +292,7 @@ impl Index {
 }
 
 /// Estimates a payload's size in memory.
-fn weight(payload: &Payload) -> usize {
+fn memory_size(payload: &Payload) -> usize {
     match payload {
         Payload::Normal(data) => data.0.len() + 64,
         Payload::Blank => 64,
@@ -302,7 +313,7 @@ mod tests {
         }
     }
 
-    fn place(segment: u64) -> Location {
+    fn location(segment: u64) -> Location {
         Location {
             segment,
             offset: 32,
@@ -329,19 +340,19 @@ mod tests {
     }
 
     #[test]
-    fn payloads_leave_memory_oldest_first_and_only_once_on_disk() {
+    fn payloads_are_evicted_oldest_first_once_on_disk() {
         let mut index = filled(20);
         index.evict();
         assert_eq!(index.cached_bytes, 2000, "nothing is on disk yet");
         for at in 0..20 {
-            index.placed(log_id(1, 1, at), place(1));
+            index.set_location(log_id(1, 1, at), location(1));
         }
         index.evict();
         assert_eq!(index.cached_bytes, 1000);
         index.add_segment(1, Arc::new(tempfile::tempfile().unwrap()));
         let found = index.find(0..20, usize::MAX).unwrap();
-        assert!(matches!(found[9], Found::There { .. }));
-        assert!(matches!(found[10], Found::Here(_)));
+        assert!(matches!(found[9], EntryLookup::OnDisk { .. }));
+        assert!(matches!(found[10], EntryLookup::Cached(_)));
     }
 
     #[test]
@@ -352,12 +363,12 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_not_given_to_another_entry_at_the_same_index() {
+    fn location_is_not_assigned_to_a_replacement_entry() {
         let mut index = filled(3);
         index.truncate_after(Some(log_id(1, 1, 1)));
         index.push(entry(2, 2), None).unwrap();
-        index.placed(log_id(1, 1, 2), place(1));
-        assert!(index.slots[2].place.is_none());
+        index.set_location(log_id(1, 1, 2), location(1));
+        assert!(index.slots[2].location.is_none());
     }
 
     #[test]
@@ -367,7 +378,7 @@ mod tests {
             index.add_segment(segment, Arc::new(tempfile::tempfile().unwrap()));
         }
         for at in 0..4 {
-            index.placed(log_id(1, 1, at), place(1 + at / 2));
+            index.set_location(log_id(1, 1, at), location(1 + at / 2));
         }
         // The requested purge is ahead of the durable one.
         index.purge(log_id(1, 1, 9));

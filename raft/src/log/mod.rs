@@ -29,7 +29,7 @@ use openraft::type_config::TypeConfigExt as _;
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use self::index::{Found, Index};
+use self::index::{EntryLookup, Index};
 use self::record::Record;
 pub(crate) use self::space::LogSpace;
 use self::stats::Counters;
@@ -64,8 +64,8 @@ const COMMITTED_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct Log {
     reader: LogReader,
     commands: mpsc::UnboundedSender<Command>,
-    room: Arc<Semaphore>,
-    late: Arc<Mutex<PendingCommit>>,
+    queue_permits: Arc<Semaphore>,
+    pending_commit: Arc<Mutex<PendingCommit>>,
 }
 
 /// A commit index that has not been written yet. Writing each one separately would wake the writer
@@ -140,22 +140,22 @@ impl Log {
                 sealing: sealing.cloned(),
             },
             commands,
-            room: Arc::new(Semaphore::new(QUEUE_BYTES / PERMIT_BYTES)),
-            late: Arc::default(),
+            queue_permits: Arc::new(Semaphore::new(QUEUE_BYTES / PERMIT_BYTES)),
+            pending_commit: Arc::default(),
         };
         Ok((log, LogThread { thread, counters }))
     }
 
     /// Writes the pending commit index after `COMMITTED_DELAY`, unless it has been written with new
     /// entries by then.
-    fn watch_late(&self) {
-        let late = self.late.clone();
+    fn schedule_commit_write(&self) {
+        let pending_commit = self.pending_commit.clone();
         let commands = self.commands.downgrade();
         TypeConfig::spawn(async move {
             tokio::time::sleep(COMMITTED_DELAY).await;
-            let mut late = lock(&late);
-            late.is_watched = false;
-            if let Some((id, commands)) = late.committed.take().zip(commands.upgrade()) {
+            let mut pending_commit = lock(&pending_commit);
+            pending_commit.is_watched = false;
+            if let Some((id, commands)) = pending_commit.committed.take().zip(commands.upgrade()) {
                 // A writer that has stopped has already logged its error.
                 let _ = commands.send(Command::Committed(id));
             }
@@ -197,10 +197,10 @@ impl RaftLogStorage<TypeConfig> for Log {
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         if let Some(id) = committed {
             self.reader.lock().set_committed(id);
-            let mut late = lock(&self.late);
-            late.committed = Some(id);
-            if !std::mem::replace(&mut late.is_watched, true) {
-                self.watch_late();
+            let mut pending_commit = lock(&self.pending_commit);
+            pending_commit.committed = Some(id);
+            if !std::mem::replace(&mut pending_commit.is_watched, true) {
+                self.schedule_commit_write();
             }
         }
         Ok(())
@@ -222,8 +222,8 @@ impl RaftLogStorage<TypeConfig> for Log {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let bytes: usize = entries.iter().map(record_bytes).sum();
         let units = (bytes / PERMIT_BYTES + 1).min(QUEUE_BYTES / PERMIT_BYTES);
-        let room = self
-            .room
+        let queue_permits = self
+            .queue_permits
             .clone()
             .acquire_many_owned(u32::try_from(units).expect("bounded by the queue's size"))
             .await
@@ -234,12 +234,12 @@ impl RaftLogStorage<TypeConfig> for Log {
                 index.push(entry.clone(), None)?;
             }
         }
-        let committed = lock(&self.late).committed.take();
+        let committed = lock(&self.pending_commit).committed.take();
         self.send(Command::Append {
             committed,
             entries,
             done: callback,
-            room,
+            queue_permits,
         })
     }
 
@@ -256,14 +256,14 @@ impl RaftLogStorage<TypeConfig> for Log {
 
 impl Drop for Log {
     fn drop(&mut self) {
-        if let Some(id) = lock(&self.late).committed.take() {
+        if let Some(id) = lock(&self.pending_commit).committed.take() {
             let _ = self.send(Command::Committed(id));
         }
     }
 }
 
-fn lock(late: &Mutex<PendingCommit>) -> MutexGuard<'_, PendingCommit> {
-    late.lock().expect("lock poisoned")
+fn lock(pending_commit: &Mutex<PendingCommit>) -> MutexGuard<'_, PendingCommit> {
+    pending_commit.lock().expect("lock poisoned")
 }
 
 impl RaftLogReader<TypeConfig> for LogReader {
@@ -305,7 +305,9 @@ impl LogReader {
 
     async fn read(&self, range: Range<u64>, limit_bytes: usize) -> io::Result<Vec<Entry>> {
         let found = self.lock().find(range, limit_bytes)?;
-        let is_here = found.iter().all(|found| matches!(found, Found::Here(_)));
+        let is_here = found
+            .iter()
+            .all(|found| matches!(found, EntryLookup::Cached(_)));
         let sealing = self.sealing.clone();
         let fetch_all = move || {
             let fetch = |found| fetch(found, sealing.as_ref());
@@ -319,21 +321,21 @@ impl LogReader {
 }
 
 /// Reads an entry from its segment unless it is in memory. Blocks on the disk.
-fn fetch(found: Found, sealing: Option<&Sealing>) -> io::Result<Entry> {
-    let (id, place, file) = match found {
-        Found::Here(entry) => return Ok(entry),
-        Found::There { id, place, file } => (id, place, file),
+fn fetch(found: EntryLookup, sealing: Option<&Sealing>) -> io::Result<Entry> {
+    let (id, location, file) = match found {
+        EntryLookup::Cached(entry) => return Ok(entry),
+        EntryLookup::OnDisk { id, location, file } => (id, location, file),
     };
     let bad = |what: String| {
-        let name = segment::file_name(place.segment);
+        let name = segment::file_name(location.segment);
         io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("entry {id} in {name} at offset {}: {what}", place.offset),
+            format!("entry {id} in {name} at offset {}: {what}", location.offset),
         )
     };
-    let mut bytes = vec![0; place.bytes as usize];
-    file.read_exact_at(&mut bytes, place.offset)?;
-    let stored = record::decode(&bytes, place.segment, place.offset, sealing)
+    let mut bytes = vec![0; location.bytes as usize];
+    file.read_exact_at(&mut bytes, location.offset)?;
+    let stored = record::decode(&bytes, location.segment, location.offset, sealing)
         .map_err(|fault| bad(format!("{fault:?}")))?;
     match stored.record {
         Record::Entry(entry) if entry.log_id == id => Ok(entry),

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_membership_has_these_bytes_on_disk() {
+    fn membership_disk_format_is_stable() {
         let one = Membership::new(
             vec![BTreeSet::from([5])],
             BTreeMap::from([(
@@ -199,7 +199,7 @@ mod tests {
         .unwrap();
         let mut bytes = Vec::new();
         encode_membership(&one, &mut bytes);
-        let want = [
+        let expected = [
             vec![1],
             vec![1, 0, 0, 0],
             vec![1, 0, 0, 0],
@@ -210,11 +210,11 @@ mod tests {
             vec![3, 0, 0, 0, b'b', b':', b'1'],
         ]
         .concat();
-        assert_eq!(bytes, want);
+        assert_eq!(bytes, expected);
     }
 
     #[test]
-    fn a_membership_is_read_back_and_no_prefix_of_it_is() {
+    fn membership_round_trips_and_truncation_is_rejected() {
         let mut bytes = Vec::new();
         encode_membership(&sample(), &mut bytes);
         assert_eq!(decode_membership(&bytes).unwrap(), sample());
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_description_is_read_back() {
+    fn snapshot_meta_round_trips() {
         for last in [None, Some(log_id(3, 1, 9))] {
             let meta = SnapshotMeta {
                 last_log_id: last,

@@ -53,7 +53,7 @@ pub(super) enum Record {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Stored {
     pub(super) record: Record,
-    pub(super) place: Location,
+    pub(super) location: Location,
     pub(super) batch: u32,
     pub(super) batch_end: bool,
     /// Whether the record's encryption matches the current configuration.
@@ -62,7 +62,7 @@ pub(super) struct Stored {
 
 /// A record with a valid checksum, whose payload is not decrypted or decoded yet.
 pub(super) struct Frame<'a> {
-    pub(super) place: Location,
+    pub(super) location: Location,
     pub(super) batch: u32,
     whole: &'a [u8],
 }
@@ -104,8 +104,8 @@ pub(super) fn encode(
     head[32..40].copy_from_slice(&id.index.to_le_bytes());
     if let Some(seal) = seal {
         head[9] |= FLAG_SEALED;
-        let place = sealed_for(head, segment, offset);
-        seal.seal(&place, start + HEADER_BYTES, out);
+        let location = associated_data(head, segment, offset);
+        seal.seal(&location, start + HEADER_BYTES, out);
     }
     let sum = checksum(&out[start..], segment, offset);
     out[start + 4..start + 8].copy_from_slice(&sum.to_le_bytes());
@@ -129,7 +129,7 @@ pub(super) fn frame(bytes: &[u8], segment: u64, offset: u64) -> Result<Frame<'_>
         return Err(Fault::Checksum);
     }
     Ok(Frame {
-        place: Location {
+        location: Location {
             segment,
             offset,
             bytes: total as u32,
@@ -142,7 +142,7 @@ pub(super) fn frame(bytes: &[u8], segment: u64, offset: u64) -> Result<Frame<'_>
 /// Returns whether `bytes` could start with a record. This cheap check avoids most checksum
 /// computations on garbage, where a random length field can make each one cover the rest of the
 /// file.
-pub(super) fn may_begin(bytes: &[u8]) -> bool {
+pub(super) fn may_start_record(bytes: &[u8]) -> bool {
     matches!(bytes.get(10..12), Some([0, 0]))
 }
 
@@ -172,12 +172,12 @@ pub(super) fn decode(
         )));
     }
     let is_sealed = flags & FLAG_SEALED != 0;
-    let place = sealed_for(head, segment, offset);
-    let opened = seal::open(sealing, is_sealed, &place, payload)
+    let location = associated_data(head, segment, offset);
+    let opened = seal::open(sealing, is_sealed, &location, payload)
         .map_err(|closed| Fault::Closed(closed.to_string()))?;
     Ok(Stored {
         record: take_payload(head[KIND_AT], id, opened.bytes.into())?,
-        place: frame.place,
+        location: frame.location,
         batch: frame.batch,
         batch_end: flags & FLAG_BATCH_END != 0,
         is_current: opened.is_current,
@@ -185,14 +185,14 @@ pub(super) fn decode(
 }
 
 /// Returns the associated data for encrypting a payload: its location and its header.
-fn sealed_for(head: &[u8], segment: u64, offset: u64) -> [u8; 16 + HEADER_BYTES] {
-    let mut place = [0; 16 + HEADER_BYTES];
-    place[..8].copy_from_slice(&segment.to_le_bytes());
-    place[8..16].copy_from_slice(&offset.to_le_bytes());
-    place[16..].copy_from_slice(head);
+fn associated_data(head: &[u8], segment: u64, offset: u64) -> [u8; 16 + HEADER_BYTES] {
+    let mut location = [0; 16 + HEADER_BYTES];
+    location[..8].copy_from_slice(&segment.to_le_bytes());
+    location[8..16].copy_from_slice(&offset.to_le_bytes());
+    location[16..].copy_from_slice(head);
     // The checksum covers the ciphertext, so it cannot be part of the associated data.
-    place[20..24].fill(0);
-    place
+    location[20..24].fill(0);
+    location
 }
 
 #[derive(Clone, Copy)]
@@ -272,10 +272,10 @@ fn take_payload(kind: u8, id: LogId, bytes: Bytes) -> Result<Record, Fault> {
 
 /// Computes the checksum of a whole record, excluding the checksum field.
 pub(super) fn checksum(record: &[u8], segment: u64, offset: u64) -> u32 {
-    let mut place = [0; 16];
-    place[..8].copy_from_slice(&segment.to_le_bytes());
-    place[8..].copy_from_slice(&offset.to_le_bytes());
-    let sum = crc32c::crc32c(&place);
+    let mut location = [0; 16];
+    location[..8].copy_from_slice(&segment.to_le_bytes());
+    location[8..].copy_from_slice(&offset.to_le_bytes());
+    let sum = crc32c::crc32c(&location);
     let sum = crc32c::crc32c_append(sum, &record[..4]);
     crc32c::crc32c_append(sum, &record[8..])
 }
@@ -293,14 +293,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_has_these_bytes_on_disk() {
+    fn entry_disk_format_is_stable() {
         let record = Record::Entry(Entry {
             log_id: log_id(2, 3, 4),
             payload: payload::normal(Bytes::from_static(b"hi")),
         });
         let mut bytes = Vec::new();
-        let place = encode(&record, 9, 32, (7, true), None, &mut bytes);
-        assert_eq!(place.bytes, 42);
+        let location = encode(&record, 9, 32, (7, true), None, &mut bytes);
+        assert_eq!(location.bytes, 42);
         let sum = crc32c::crc32c(
             &[
                 &9u64.to_le_bytes()[..],
@@ -310,7 +310,7 @@ mod tests {
             ]
             .concat(),
         );
-        let want = [
+        let expected = [
             &2u32.to_le_bytes()[..],
             &sum.to_le_bytes(),
             &[1, 1, 0, 0],
@@ -321,11 +321,11 @@ mod tests {
             b"hi",
         ]
         .concat();
-        assert_eq!(bytes, want);
+        assert_eq!(bytes, expected);
     }
 
     #[test]
-    fn a_record_is_valid_in_its_own_place_only() {
+    fn record_is_valid_only_at_its_location() {
         let record = Record::Committed(log_id(1, 1, 1));
         let mut bytes = Vec::new();
         encode(&record, 1, 32, (0, true), None, &mut bytes);
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn no_record_has_the_last_index_for_nothing_could_follow_it() {
+    fn maximum_index_is_rejected() {
         for (index, is_read) in [(u64::MAX - 1, true), (u64::MAX, false)] {
             let mut bytes = Vec::new();
             let record = Record::Purged(log_id(1, 1, index));
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn an_intact_record_of_an_unknown_kind_is_not_taken_for_damage() {
+    fn unknown_record_kind_is_not_corruption() {
         let mut bytes = Vec::new();
         encode(
             &Record::Committed(log_id(1, 1, 1)),

@@ -58,7 +58,7 @@ pub(super) fn recover(
         let last = Some(number) == numbers.last();
         load_segment(&mut recovered, path, *number, last, sealing)?;
     }
-    check_front(&recovered, dir, numbers.first().copied())?;
+    check_leading_segments(&recovered, dir, numbers.first().copied())?;
     Ok(recovered)
 }
 
@@ -113,7 +113,7 @@ fn load_segment(
     }
     recovered.index.add_segment(number, file.clone());
     for stored in scan.records {
-        let offset = stored.place.offset;
+        let offset = stored.location.offset;
         replay(&mut recovered.index, stored)
             .map_err(|error| damaged(&path, offset, error.to_string()))?;
     }
@@ -149,7 +149,7 @@ fn replay(index: &mut Index, stored: Stored) -> io::Result<()> {
                 .is_some_and(|purged| entry.log_id.index <= purged.index) => {}
         Record::Entry(entry) => {
             index.rebase_if_empty(entry.log_id.index);
-            index.push(entry, Some(stored.place))?;
+            index.push(entry, Some(stored.location))?;
         }
         Record::Vote(vote) => index.set_vote(vote),
         Record::Committed(id) => index.set_committed(id),
@@ -160,7 +160,7 @@ fn replay(index: &mut Index, stored: Stored) -> io::Result<()> {
 }
 
 /// Checks that a purge record accounts for any missing segments at the start of the log.
-fn check_front(
+fn check_leading_segments(
     recovered: &Recovered,
     dir: &DiskPath,
     first: Option<u64>,

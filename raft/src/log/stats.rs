@@ -52,7 +52,7 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    pub(super) fn wrote(&self, records: usize, bytes: usize) {
+    pub(super) fn record_write(&self, records: usize, bytes: usize) {
         self.records.fetch_add(records as u64, Relaxed);
         self.bytes.fetch_add(bytes as u64, Relaxed);
     }
@@ -62,8 +62,8 @@ impl Counters {
         self.flushes.fetch_add(1, Relaxed);
         self.flush_micros.fetch_add(micros, Relaxed);
         self.flush_max_micros.fetch_max(micros, Relaxed);
-        let place = BOUNDS.partition_point(|bound| *bound < took);
-        if let Some(counter) = self.flushes_between.get(place) {
+        let bucket = BOUNDS.partition_point(|bound| *bound < took);
+        if let Some(counter) = self.flushes_between.get(bucket) {
             counter.fetch_add(1, Relaxed);
         }
     }
@@ -76,9 +76,9 @@ impl Counters {
             flushes: self.flushes.load(Relaxed),
             flush_total: Duration::from_micros(self.flush_micros.load(Relaxed)),
             flush_max: Duration::from_micros(self.flush_max_micros.load(Relaxed)),
-            flushes_within: array::from_fn(|place| {
-                within += self.flushes_between[place].load(Relaxed);
-                (BOUNDS[place], within)
+            flushes_within: array::from_fn(|bucket| {
+                within += self.flushes_between[bucket].load(Relaxed);
+                (BOUNDS[bucket], within)
             }),
         }
     }

@@ -32,7 +32,7 @@ pub(super) enum Command {
         entries: Vec<Entry>,
         done: IOFlushed<TypeConfig>,
         /// Queue capacity, released once the entries are written.
-        room: OwnedSemaphorePermit,
+        queue_permits: OwnedSemaphorePermit,
     },
     Vote {
         vote: Vote,
@@ -65,7 +65,7 @@ pub(super) struct Writer {
 }
 
 /// A caller to notify when a batch is durable.
-enum Waiting {
+enum Waiter {
     Append(IOFlushed<TypeConfig>, OwnedSemaphorePermit),
     Vote(oneshot::Sender<io::Result<()>>),
 }
@@ -116,7 +116,7 @@ impl Writer {
 
     /// Runs until all senders are dropped or a write fails.
     pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
-        while let Some(batch) = gather(&mut commands).await {
+        while let Some(batch) = collect_batch(&mut commands).await {
             // A request to close the segment usually writes nothing, so it is no sample.
             if !matches!(batch[..], [Command::CloseSegment]) {
                 self.counters.flush_times.begin(clock::now());
@@ -143,15 +143,15 @@ impl Writer {
                     committed,
                     entries,
                     done,
-                    room,
+                    queue_permits,
                 } => {
                     records.extend(committed.map(Record::Committed));
                     records.extend(entries.into_iter().map(Record::Entry));
-                    waiting.push(Waiting::Append(done, room));
+                    waiting.push(Waiter::Append(done, queue_permits));
                 }
                 Command::Vote { vote, done } => {
                     records.push(Record::Vote(vote));
-                    waiting.push(Waiting::Vote(done));
+                    waiting.push(Waiter::Vote(done));
                 }
                 Command::Truncate(after) => records.push(Record::Truncated(after)),
                 Command::Committed(id) => records.push(Record::Committed(id)),
@@ -207,7 +207,7 @@ impl Writer {
             return Ok(());
         }
         let mut bytes = Vec::new();
-        let mut places: Vec<(LogId, Location)> = Vec::new();
+        let mut locations: Vec<(LogId, Location)> = Vec::new();
         for (position, record) in records.iter().enumerate() {
             match record {
                 Record::Entry(_) | Record::Truncated(_) => {}
@@ -215,13 +215,13 @@ impl Writer {
                 Record::Committed(id) => self.committed = Some(*id),
                 Record::Purged(id) => self.purged = Some(*id),
             }
-            let place = if position + 1 < count {
+            let location = if position + 1 < count {
                 self.encode(record, false, &mut bytes)
             } else {
                 self.encode_last(record, &mut bytes)
             };
             if let Record::Entry(entry) = record {
-                places.push((entry.log_id, place));
+                locations.push((entry.log_id, location));
             }
         }
         if let Err(error) = self.file.write_all_at(&bytes, self.offset) {
@@ -234,10 +234,10 @@ impl Writer {
         self.flush()?;
         self.offset += bytes.len() as u64;
         self.batch = self.batch.wrapping_add(1);
-        self.counters.wrote(count, bytes.len());
+        self.counters.record_write(count, bytes.len());
         let mut index = self.index.lock().expect("index lock poisoned");
-        for (id, place) in places {
-            index.placed(id, place);
+        for (id, location) in locations {
+            index.set_location(id, location);
         }
         index.evict();
         Ok(())
@@ -251,19 +251,19 @@ impl Writer {
     }
 
     /// Encodes the last record of a batch. If the batch would end too close to a sector boundary
-    /// for recovery to recognize a torn write (see `segment::is_clear_end`), the vote record is
+    /// for recovery to recognize a torn write (see `segment::is_safe_write_boundary`), the vote record is
     /// repeated as padding.
     fn encode_last(&self, record: &Record, bytes: &mut Vec<u8>) -> Location {
         let from = bytes.len();
-        let place = self.encode(record, true, bytes);
+        let location = self.encode(record, true, bytes);
         match self.vote {
-            Some(vote) if !segment::is_clear_end(self.offset + bytes.len() as u64) => {
+            Some(vote) if !segment::is_safe_write_boundary(self.offset + bytes.len() as u64) => {
                 bytes.truncate(from);
-                let place = self.encode(record, false, bytes);
+                let location = self.encode(record, false, bytes);
                 self.encode(&Record::Vote(vote), true, bytes);
-                place
+                location
             }
-            _ => place,
+            _ => location,
         }
     }
 
@@ -350,7 +350,7 @@ impl Writer {
 
 /// Waits for a command and batches it with the queued ones. Returns `None` when the channel is
 /// closed.
-async fn gather(commands: &mut mpsc::UnboundedReceiver<Command>) -> Option<Vec<Command>> {
+async fn collect_batch(commands: &mut mpsc::UnboundedReceiver<Command>) -> Option<Vec<Command>> {
     let first = commands.recv().await?;
     let mut bytes = size_of(&first);
     let mut batch = vec![first];
@@ -381,15 +381,15 @@ impl RecoveredEnd {
     }
 }
 
-impl Waiting {
+impl Waiter {
     fn notify(self, result: &io::Result<()>) {
         let result = match result {
             Ok(()) => Ok(()),
             Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
         };
         match self {
-            Self::Append(done, room) => {
-                drop(room);
+            Self::Append(done, queue_permits) => {
+                drop(queue_permits);
                 done.io_completed(result);
             }
             // The caller's runtime may have shut down.
@@ -400,7 +400,7 @@ impl Waiting {
 
 fn size_of(command: &Command) -> usize {
     match command {
-        Command::Append { room, .. } => room.num_permits() * super::PERMIT_BYTES,
+        Command::Append { queue_permits, .. } => queue_permits.num_permits() * super::PERMIT_BYTES,
         _ => record::HEADER_BYTES,
     }
 }

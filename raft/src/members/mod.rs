@@ -77,15 +77,15 @@ impl Members {
         deadline: Duration,
     ) -> Result<(), MembershipError> {
         let this = self.clone();
-        let limit = deadline + self.transfer_time() + self.timing().patience();
-        self.in_turn(limit, async move { this.do_add(member, deadline).await })
+        let limit = deadline + self.transfer_time() + self.timing().quorum_timeout();
+        self.run_serialized(limit, async move { this.do_add(member, deadline).await })
             .await
     }
 
     /// Adds a non-voting member.
     pub(crate) async fn add_learner(&self, member: Member) -> Result<(), MembershipError> {
         let this = self.clone();
-        self.in_turn(self.timing().patience(), async move {
+        self.run_serialized(self.timing().quorum_timeout(), async move {
             this.settle().await?;
             this.do_add_learner(&member).await
         })
@@ -99,8 +99,8 @@ impl Members {
         deadline: Duration,
     ) -> Result<(), MembershipError> {
         let this = self.clone();
-        let limit = deadline + self.transfer_time() + self.timing().patience();
-        self.in_turn(limit, async move {
+        let limit = deadline + self.transfer_time() + self.timing().quorum_timeout();
+        self.run_serialized(limit, async move {
             this.settle().await?;
             this.do_promote(id, deadline).await
         })
@@ -109,7 +109,7 @@ impl Members {
 
     pub(crate) async fn remove(&self, id: MemberId) -> Result<(), MembershipError> {
         let this = self.clone();
-        self.in_turn(self.timing().patience() * 2, async move {
+        self.run_serialized(self.timing().quorum_timeout() * 2, async move {
             this.do_remove(id).await
         })
         .await
@@ -117,7 +117,7 @@ impl Members {
 
     pub(crate) async fn update_addr(&self, member: Member) -> Result<(), MembershipError> {
         let this = self.clone();
-        self.in_turn(self.timing().patience(), async move {
+        self.run_serialized(self.timing().quorum_timeout(), async move {
             let status = this.settle().await?;
             let known = status
                 .member(member.id)
@@ -137,7 +137,7 @@ impl Members {
     /// Transfers leadership to `to`, or by default to the most up-to-date voter.
     pub(crate) async fn transfer(&self, to: Option<MemberId>) -> Result<(), MembershipError> {
         let this = self.clone();
-        self.in_turn(self.timing().patience(), async move {
+        self.run_serialized(self.timing().quorum_timeout(), async move {
             this.do_transfer(to).await
         })
         .await
@@ -186,7 +186,7 @@ impl Members {
 
     /// Runs `work` after earlier changes, on the consensus runtime. It continues if the caller is
     /// cancelled.
-    async fn in_turn(
+    async fn run_serialized(
         &self,
         limit: Duration,
         work: impl Future<Output = Result<(), MembershipError>> + Send + 'static,
@@ -224,7 +224,7 @@ impl Members {
     }
 
     async fn do_add_learner(&self, member: &Member) -> Result<(), MembershipError> {
-        let status = self.leading()?;
+        let status = self.check_leader()?;
         match status.member(member.id) {
             Some(known) if known == member => return Ok(()),
             Some(_) => return Err(MembershipError::IdInUse(member.id)),
@@ -235,7 +235,7 @@ impl Members {
     }
 
     async fn do_promote(&self, id: MemberId, deadline: Duration) -> Result<(), MembershipError> {
-        let status = self.leading()?;
+        let status = self.check_leader()?;
         if status.members.iter().any(|member| member.id == id) {
             return Ok(());
         }
@@ -270,7 +270,7 @@ impl Members {
             }
             wait = extra.min(deadline);
             extra -= wait;
-            if wait.is_zero() || !self.answered(&self.status(), id, since) {
+            if wait.is_zero() || !self.has_acked_since(&self.status(), id, since) {
                 return Err(MembershipError::NotCaughtUp(id));
             }
         }
@@ -299,7 +299,7 @@ impl Members {
     }
 
     async fn do_transfer(&self, to: Option<MemberId>) -> Result<(), MembershipError> {
-        let status = self.leading()?;
+        let status = self.check_leader()?;
         let target = match to {
             Some(id) if id == self.id => return Ok(()),
             Some(id) if status.members.iter().any(|member| member.id == id) => id,
@@ -311,7 +311,7 @@ impl Members {
         let now = clock::now();
         self.until(self.timing().election_max * 3, |status| {
             let peer = status.peers.get(&target);
-            self.answered(status, target, now)
+            self.has_acked_since(status, target, now)
                 && peer.is_some_and(|peer| peer.matched >= status.last_log)
         })
         .await?
@@ -333,11 +333,14 @@ impl Members {
 
     /// Returns the responsive voter with the longest log. Ties go to the lowest ID.
     fn best_successor(&self, status: &Status) -> Result<MemberId, MembershipError> {
-        let lately = clock::now().checked_sub(self.timing().election_max * 2);
+        let recent_cutoff = clock::now().checked_sub(self.timing().election_max * 2);
         let others = status.members.iter().map(|member| member.id);
         others
             .filter(|id| *id != self.id)
-            .filter(|id| lately.is_some_and(|lately| self.answered(status, *id, lately)))
+            .filter(|id| {
+                recent_cutoff
+                    .is_some_and(|recent_cutoff| self.has_acked_since(status, *id, recent_cutoff))
+            })
             .max_by_key(|id| {
                 let matched = status.peers.get(id).and_then(|peer| peer.matched);
                 (matched, std::cmp::Reverse(*id))
@@ -346,7 +349,7 @@ impl Members {
     }
 
     /// Returns whether a member has acknowledged a message sent at or after `since`.
-    fn answered(&self, status: &Status, id: MemberId, since: std::time::Instant) -> bool {
+    fn has_acked_since(&self, status: &Status, id: MemberId, since: std::time::Instant) -> bool {
         let peer = status.peers.get(&id);
         id == self.id || peer.is_some_and(|peer| peer.last_ack.is_some_and(|at| at >= since))
     }
@@ -357,7 +360,8 @@ impl Members {
         let now = clock::now();
         let silent = |status: &Status| -> BTreeSet<MemberId> {
             let all = voters.iter().copied();
-            all.filter(|id| !self.answered(status, *id, now)).collect()
+            all.filter(|id| !self.has_acked_since(status, *id, now))
+                .collect()
         };
         let enough = |status: &Status| (voters.len() - silent(status).len()) * 2 > voters.len();
         match self.until(self.timing().election_max * 2, enough).await? {

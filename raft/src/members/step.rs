@@ -22,20 +22,20 @@ impl Members {
     /// Checks that this member is the leader, completes any unfinished change, and returns the
     /// resulting status.
     pub(super) async fn settle(&self) -> Result<Status, MembershipError> {
-        let status = self.leading()?;
+        let status = self.check_leader()?;
         if !status.changing {
             return Ok(status);
         }
         self.change(Change::AddVoterIds(BTreeSet::new())).await?;
-        self.until(self.timing().patience(), |status| !status.changing)
+        self.until(self.timing().quorum_timeout(), |status| !status.changing)
             .await?
             .ok_or(MembershipError::Unknown)?;
-        self.leading()
+        self.check_leader()
     }
 
     /// Performs one change, through both phases of joint consensus.
     pub(super) async fn change(&self, change: Change) -> Result<(), MembershipError> {
-        let give_up = Instant::now() + self.timing().patience();
+        let give_up = Instant::now() + self.timing().quorum_timeout();
         loop {
             if quorum_contact::is_lost(&self.consensus, &self.timing()) {
                 if Instant::now() >= give_up {
@@ -49,7 +49,7 @@ impl Members {
                 .change_membership(change.clone(), false)
                 .await
             {
-                Ok(done) => return self.seen(done.log_id.index).await,
+                Ok(done) => return self.wait_for_membership(done.log_id.index).await,
                 Err(RaftError::Fatal(_)) => return Err(MembershipError::Stopped),
                 Err(RaftError::APIError(error)) => error,
             };
@@ -62,7 +62,7 @@ impl Members {
     }
 
     /// Waits until the status shows the membership that was committed at `index`.
-    async fn seen(&self, index: u64) -> Result<(), MembershipError> {
+    async fn wait_for_membership(&self, index: u64) -> Result<(), MembershipError> {
         let mut metrics = self.consensus.metrics();
         loop {
             let shown = metrics
@@ -85,7 +85,7 @@ impl Members {
 
     /// Checks that this member is the leader. A leader that has just removed itself still leads
     /// briefly, but openraft does not expect changes from it.
-    pub(super) fn leading(&self) -> Result<Status, MembershipError> {
+    pub(super) fn check_leader(&self) -> Result<Status, MembershipError> {
         let status = self.status();
         if status.is_leader() && status.member(self.id).is_some() {
             Ok(status)

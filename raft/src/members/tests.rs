@@ -13,7 +13,7 @@ use super::*;
 use crate::{CallKind, Config, Machine, Raft, Transport, TransportError};
 
 const WAIT_LIMIT: Duration = Duration::from_secs(60);
-const CALM: Timing = Timing {
+const RELAXED_TIMING: Timing = Timing {
     heartbeat: Duration::from_millis(50),
     lease: Duration::from_millis(300),
     election_max: Duration::from_millis(900),
@@ -59,7 +59,7 @@ impl Switch {
         let config = Config {
             id,
             dir: dir.join(id.to_string()),
-            timing: CALM,
+            timing: RELAXED_TIMING,
             snapshot_every: 1000,
             keep_behind: 100,
             segment_bytes: 1 << 20,

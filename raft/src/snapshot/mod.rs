@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 pub(crate) use self::stream::StateReader;
-use self::stream::{PIECE_BYTES, StateWriter};
+use self::stream::{CHUNK_BYTES, StateWriter};
 use crate::disk::{DiskFile, DiskPath, Open};
 use crate::error::StartError;
 use crate::log::payload;
@@ -28,7 +28,7 @@ use crate::types::SnapshotMeta;
 const MAGIC: &[u8; 8] = b"RAFTSNAP";
 const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 36;
-const KEPT: usize = 2;
+const RETAINED_SNAPSHOTS: usize = 2;
 
 /// An open snapshot file. It remains readable after it is unlinked.
 #[derive(Clone, Debug)]
@@ -72,7 +72,7 @@ pub(crate) struct SnapshotStore {
     dir: DiskPath,
     sealing: Option<Sealing>,
     /// A counter for naming received files.
-    receptions: AtomicU64,
+    receive_counter: AtomicU64,
     newest: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
     /// Held while files are renamed or deleted, because one snapshot may be built while another is
     /// installed.
@@ -124,27 +124,28 @@ impl SnapshotFile {
     fn check_head(&self) -> io::Result<(SnapshotMeta, Head)> {
         let fixed = self.piece(0, HEADER_BYTES)?;
         if fixed.len() < HEADER_BYTES || &fixed[..8] != MAGIC {
-            return Err(self.bad("not a snapshot file"));
+            return Err(self.corruption_error("not a snapshot file"));
         }
         if le_u32(&fixed[8..12]) != VERSION {
-            return Err(self.bad("unsupported snapshot format version"));
+            return Err(self.corruption_error("unsupported snapshot format version"));
         }
         let meta_bytes = le_u32(&fixed[12..16]) as usize;
         let meta = self.piece(HEADER_BYTES as u64, meta_bytes)?;
         let sum = crc32c::crc32c_append(crc32c::crc32c(&fixed[..32]), &meta);
         if le_u32(&fixed[32..36]) != sum {
-            return Err(self.bad("its header fails the checksum"));
+            return Err(self.corruption_error("its header fails the checksum"));
         }
         let head = Head {
             state_at: (HEADER_BYTES + meta_bytes) as u64,
             state_bytes: u64::from_le_bytes(fixed[20..28].try_into().expect("eight bytes")),
-            state_sum: le_u32(&fixed[28..32]),
+            state_checksum: le_u32(&fixed[28..32]),
         };
-        let meta = payload::decode_meta(&meta).map_err(|error| self.bad(&error.to_string()))?;
+        let meta = payload::decode_meta(&meta)
+            .map_err(|error| self.corruption_error(&error.to_string()))?;
         Ok((meta, head))
     }
 
-    fn bad(&self, what: &str) -> io::Error {
+    fn corruption_error(&self, what: &str) -> io::Error {
         let path = self.path.display();
         io::Error::new(
             io::ErrorKind::InvalidData,
@@ -157,7 +158,7 @@ impl SnapshotFile {
 struct Head {
     state_at: u64,
     state_bytes: u64,
-    state_sum: u32,
+    state_checksum: u32,
 }
 
 impl SnapshotStore {
@@ -172,7 +173,7 @@ impl SnapshotStore {
         let store = Self {
             dir: dir.clone(),
             sealing: sealing.cloned(),
-            receptions: AtomicU64::new(0),
+            receive_counter: AtomicU64::new(0),
             newest: Mutex::new(None),
             names: Mutex::default(),
         };
@@ -182,7 +183,7 @@ impl SnapshotStore {
         dir.sync_dir().map_err(at(dir))?;
         let mut damage = None;
         for path in store.paths().map_err(at(dir))? {
-            match store.examine(&path) {
+            match store.verify_and_reseal(&path) {
                 Ok((meta, file)) if next_index(&meta) >= log_begins => {
                     store.set_newest(meta, file);
                     if sealing.is_none_or(Sealing::is_settled) {
@@ -214,7 +215,7 @@ impl SnapshotStore {
     }
 
     /// Verifies a stored snapshot, and rewrites it if its encryption is out of date.
-    fn examine(&self, path: &DiskPath) -> io::Result<(SnapshotMeta, SnapshotFile)> {
+    fn verify_and_reseal(&self, path: &DiskPath) -> io::Result<(SnapshotMeta, SnapshotFile)> {
         let file = SnapshotFile::open(path.clone(), self.sealing.as_ref())?;
         let meta = file.verify()?;
         if file.file.is_current() {
@@ -306,7 +307,7 @@ impl SnapshotStore {
 
     /// Creates a file to receive a snapshot in.
     pub(crate) fn receive(&self) -> io::Result<Received> {
-        let number = self.receptions.fetch_add(1, Ordering::Relaxed);
+        let number = self.receive_counter.fetch_add(1, Ordering::Relaxed);
         let path = self.dir.join(format!("received-{number}.part"));
         let writer = Some(self.writer(path.open(Open::New)?)?);
         Ok(Received { path, writer })
@@ -334,7 +335,7 @@ impl SnapshotStore {
         self.dir.sync_dir()?;
         let file = SnapshotFile::open(path, self.sealing.as_ref())?;
         self.set_newest(meta.clone(), file.clone());
-        for old in self.paths()?.into_iter().skip(KEPT) {
+        for old in self.paths()?.into_iter().skip(RETAINED_SNAPSHOTS) {
             old.remove()?;
         }
         Ok(file)
@@ -391,7 +392,7 @@ fn write_file(
         bytes: 0,
         sum: 0,
     };
-    let mut buffered = BufWriter::with_capacity(PIECE_BYTES, &mut state);
+    let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, &mut state);
     encode(&mut buffered)?;
     buffered.flush()?;
     drop(buffered);
@@ -400,7 +401,7 @@ fn write_file(
     file.finish()
 }
 
-fn encode_head(meta: &SnapshotMeta, state_bytes: u64, state_sum: u32) -> Vec<u8> {
+fn encode_head(meta: &SnapshotMeta, state_bytes: u64, state_checksum: u32) -> Vec<u8> {
     let mut encoded = Vec::new();
     payload::encode_meta(meta, &mut encoded);
     let meta_bytes = u32::try_from(encoded.len()).expect("snapshot metadata fits in u32");
@@ -410,7 +411,7 @@ fn encode_head(meta: &SnapshotMeta, state_bytes: u64, state_sum: u32) -> Vec<u8>
     head.extend_from_slice(&meta_bytes.to_le_bytes());
     head.extend_from_slice(&[0; 4]);
     head.extend_from_slice(&state_bytes.to_le_bytes());
-    head.extend_from_slice(&state_sum.to_le_bytes());
+    head.extend_from_slice(&state_checksum.to_le_bytes());
     let sum = crc32c::crc32c_append(crc32c::crc32c(&head), &encoded);
     head.extend_from_slice(&sum.to_le_bytes());
     head.extend_from_slice(&encoded);

@@ -6,7 +6,7 @@ use super::{Head, SnapshotFile};
 use crate::sealed_file::SealedWriter;
 
 /// Size of the pieces in which a state is read and written.
-pub(super) const PIECE_BYTES: usize = 1 << 20;
+pub(super) const CHUNK_BYTES: usize = 1 << 20;
 
 /// Reads a snapshot's state. Fails instead of returning the last piece if the checksum is wrong.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct StateReader {
 impl StateReader {
     pub(super) fn new(file: SnapshotFile, head: Head) -> io::Result<Self> {
         if file.bytes().checked_sub(head.state_at) != Some(head.state_bytes) {
-            return Err(file.bad("its state fails the checksum"));
+            return Err(file.corruption_error("its state fails the checksum"));
         }
         Ok(Self {
             file,
@@ -33,13 +33,13 @@ impl StateReader {
         })
     }
 
-    fn read_piece(&mut self) -> io::Result<()> {
+    fn read_chunk(&mut self) -> io::Result<()> {
         let offset = self.head.state_at + self.bytes;
-        let piece = self.file.piece(offset, PIECE_BYTES)?;
+        let piece = self.file.piece(offset, CHUNK_BYTES)?;
         self.bytes += piece.len() as u64;
         self.sum = crc32c::crc32c_append(self.sum, &piece);
-        if self.bytes == self.head.state_bytes && self.sum != self.head.state_sum {
-            return Err(self.file.bad("its state fails the checksum"));
+        if self.bytes == self.head.state_bytes && self.sum != self.head.state_checksum {
+            return Err(self.file.corruption_error("its state fails the checksum"));
         }
         self.piece = io::Cursor::new(piece);
         Ok(())
@@ -49,7 +49,7 @@ impl StateReader {
 impl Read for StateReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         if self.piece.position() == self.piece.get_ref().len() as u64 {
-            self.read_piece()?;
+            self.read_chunk()?;
         }
         self.piece.read(into)
     }
@@ -64,7 +64,7 @@ pub(super) struct StateWriter<'a> {
 
 impl Write for StateWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let piece = &bytes[..bytes.len().min(PIECE_BYTES)];
+        let piece = &bytes[..bytes.len().min(CHUNK_BYTES)];
         self.file.append(piece)?;
         self.bytes += piece.len() as u64;
         self.sum = crc32c::crc32c_append(self.sum, piece);

@@ -39,7 +39,7 @@ fn the_newest_two_snapshots_are_kept_and_found_again() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_passed_over_only_while_the_log_covers_for_it() {
+fn corrupt_snapshot_is_skipped_only_if_the_log_covers_it() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path(), 0).unwrap();
     store.save(&meta(10), b"ten").unwrap();
@@ -69,7 +69,7 @@ fn a_log_that_begins_after_every_snapshot_is_refused() {
 }
 
 #[test]
-fn snapshots_from_before_are_sealed_when_they_are_found() {
+fn existing_snapshots_are_resealed_on_open() {
     let dir = tempfile::tempdir().unwrap();
     let plain = SnapshotStore::open(&dir.path().into(), 0, None).unwrap();
     for index in [10, 20] {
@@ -144,7 +144,7 @@ fn received_snapshot_is_installed_or_cleaned_up() {
 }
 
 #[test]
-fn a_snapshot_has_these_bytes_on_disk() {
+fn snapshot_disk_format_is_stable() {
     let head = encode_head(&meta(2), 5, crc32c::crc32c(b"state"));
     let mut described = Vec::new();
     payload::encode_meta(&meta(2), &mut described);
@@ -172,7 +172,7 @@ fn an_older_snapshot_does_not_replace_a_newer_one() {
 
 #[test]
 fn a_state_of_many_pieces_is_streamed_and_checked_at_its_end() {
-    let state: Vec<u8> = (0..3 * PIECE_BYTES + 7)
+    let state: Vec<u8> = (0..3 * CHUNK_BYTES + 7)
         .map(|at| (at / 251) as u8)
         .collect();
     let encode = |output: &mut dyn Write| state.chunks(999).try_for_each(|it| output.write_all(it));
@@ -188,7 +188,7 @@ fn a_state_of_many_pieces_is_streamed_and_checked_at_its_end() {
     let store = SnapshotStore::open(&plain.path().into(), 0, None).unwrap();
     let file = store.save_with(&meta(10), encode).unwrap();
     let mut bytes = fs::read(&file.path).unwrap();
-    bytes[PIECE_BYTES] ^= 1;
+    bytes[CHUNK_BYTES] ^= 1;
     fs::write(&file.path, bytes).unwrap();
     let error = file.load().map(drop).unwrap_err().to_string();
     assert!(error.contains("its state fails the checksum"), "{error}");

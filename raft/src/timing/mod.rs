@@ -81,14 +81,14 @@ impl AdaptiveTiming {
         let mut exchanges: Vec<_> = voters.map(|peer| peer.exchange(flush)).collect();
         exchanges.sort_unstable();
         exchanges.truncate(exchanges.len().div_ceil(2) + 1);
-        self.fitting(exchanges.pop().unwrap_or(flush))
+        self.for_exchange_time(exchanges.pop().unwrap_or(flush))
     }
 
     /// Returns the timing for calls to one member, which may be further away than the majority.
-    pub(crate) fn towards(&self, id: MemberId) -> Timing {
+    pub(crate) fn for_peer(&self, id: MemberId) -> Timing {
         let flush = self.flush_time();
         let exchange = self.peers().get(&id).map(|peer| peer.exchange(flush));
-        let lease = self.fitting(exchange.unwrap_or(flush)).lease;
+        let lease = self.for_exchange_time(exchange.unwrap_or(flush)).lease;
         self.current().with_lease_at_least(lease)
     }
 
@@ -164,7 +164,7 @@ impl AdaptiveTiming {
         round_trip.abs_diff(median) > median / 2 + NOISE
     }
 
-    fn fitting(&self, exchange: Duration) -> Timing {
+    fn for_exchange_time(&self, exchange: Duration) -> Timing {
         let lease = exchange.saturating_mul(EXCHANGES_PER_LEASE);
         let configured = self.0.configured;
         configured.with_lease_at_least(lease.min(Timing::ADAPTIVE_LEASE_MAX))

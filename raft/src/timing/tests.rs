@@ -57,8 +57,8 @@ fn lease_is_three_exchanges_within_bounds_and_the_read_lease_never_changes() {
 fn one_distant_voter_of_five_lengthens_only_its_own_calls() {
     let timing = measured(&[(1, 0), (300, 0), (1, 0), (1, 0)], None);
     assert_eq!(timing.current(), LAN);
-    assert_eq!(timing.towards(1), LAN);
-    assert_eq!(timing.towards(2).lease, ms(900));
+    assert_eq!(timing.for_peer(1), LAN);
+    assert_eq!(timing.for_peer(2).lease, ms(900));
     let two_distant = measured(&[(1, 0), (300, 0), (200, 0), (1, 0)], None);
     assert_eq!(two_distant.current().lease, ms(600));
 }

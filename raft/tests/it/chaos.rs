@@ -10,7 +10,7 @@ use raft::{MemberId, Raft};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::support::{CALM, Cluster, View, WAIT_LIMIT, encode};
+use crate::support::{Cluster, RELAXED_TIMING, View, WAIT_LIMIT, encode};
 
 const KEYS: u64 = 4;
 const EVENTS: usize = 14;
@@ -20,7 +20,7 @@ type Members = Arc<Mutex<BTreeMap<MemberId, (Raft, View)>>>;
 
 /// The clients' observations.
 #[derive(Default)]
-struct Witness {
+struct Observations {
     acknowledged: [AtomicU64; KEYS as usize],
     writes: AtomicU64,
     reads: AtomicU64,
@@ -37,7 +37,7 @@ fn any_leader(members: &Members) -> Option<(Raft, View)> {
     leaders.next().cloned()
 }
 
-async fn write(key: u64, members: Members, witness: Arc<Witness>) {
+async fn write(key: u64, members: Members, witness: Arc<Observations>) {
     for value in 1.. {
         if witness.stop.load(SeqCst) {
             return;
@@ -59,7 +59,7 @@ async fn write(key: u64, members: Members, witness: Arc<Witness>) {
     }
 }
 
-async fn read(key: u64, nth: usize, members: Members, witness: Arc<Witness>) {
+async fn read(key: u64, nth: usize, members: Members, witness: Arc<Observations>) {
     while !witness.stop.load(SeqCst) {
         let chosen = {
             let members = members.lock().unwrap();
@@ -95,7 +95,7 @@ fn publish(cluster: &Cluster, members: &Members) {
 }
 
 /// Waits for client progress, so that frequent faults cannot make the test vacuous.
-async fn await_progress(witness: &Witness) {
+async fn await_progress(witness: &Observations) {
     let enough = witness.writes.load(SeqCst) + 50;
     let progress = async {
         while witness.writes.load(SeqCst) < enough {
@@ -107,14 +107,14 @@ async fn await_progress(witness: &Witness) {
         .expect("no write succeeded");
 }
 
-async fn torment(seed: u64) {
-    let mut cluster = Cluster::new(CALM);
+async fn run_chaos(seed: u64) {
+    let mut cluster = Cluster::new(RELAXED_TIMING);
     cluster.snapshot_every = 500;
     cluster.keep_behind = 50;
     cluster.form(3).await;
     let members = Members::default();
     publish(&cluster, &members);
-    let witness = Arc::new(Witness::default());
+    let witness = Arc::new(Observations::default());
     let mut clients = Vec::new();
     for key in 0..KEYS {
         clients.push(tokio::spawn(write(key, members.clone(), witness.clone())));
@@ -139,7 +139,7 @@ async fn torment(seed: u64) {
         match random.random_range(0..4) {
             0 => {
                 cluster.net.isolate(victim);
-                tokio::time::sleep(CALM.election_max * random.random_range(1..5)).await;
+                tokio::time::sleep(RELAXED_TIMING.election_max * random.random_range(1..5)).await;
                 cluster.net.heal();
             }
             1 => {
@@ -150,7 +150,7 @@ async fn torment(seed: u64) {
             }
             2 => {
                 cluster.net.degrade(Duration::from_millis(15), 5);
-                tokio::time::sleep(CALM.election_max).await;
+                tokio::time::sleep(RELAXED_TIMING.election_max).await;
                 cluster.net.degrade(Duration::ZERO, 0);
             }
             _ => {
@@ -184,6 +184,6 @@ async fn torment(seed: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_stay_linearizable_and_writes_stay_kept_while_members_fail() {
     for seed in [1, 2] {
-        torment(seed).await;
+        run_chaos(seed).await;
     }
 }

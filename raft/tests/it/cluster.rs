@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use crate::support::{CALM, Cluster, WAIT_LIMIT, encode, member, was_refused};
+use crate::support::{Cluster, RELAXED_TIMING, WAIT_LIMIT, encode, member, was_refused};
 use bytes::Bytes;
 use raft::{
     InitializeError, MAX_PROPOSAL_BYTES, ProposeError, Raft, ReadError, Role, StartError, Status,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_one_writes_reads_and_remembers() {
-    let mut cluster = Cluster::of(1, CALM).await;
+async fn single_member_writes_reads_and_survives_restart() {
+    let mut cluster = Cluster::of(1, RELAXED_TIMING).await;
     let raft = cluster.nodes[&1].raft.clone();
     let applied = raft.propose(encode(1, 10)).await.unwrap();
     assert_eq!(&applied.reply[..], &0u64.to_le_bytes());
@@ -38,7 +38,7 @@ async fn a_cluster_of_one_writes_reads_and_remembers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn first_member_must_be_the_local_node() {
-    let mut cluster = Cluster::new(CALM);
+    let mut cluster = Cluster::new(RELAXED_TIMING);
     cluster.start(1).await;
     let result = cluster.nodes[&1].raft.initialize(member(2)).await;
     assert_eq!(result.unwrap_err(), InitializeError::NotThisMember(1));
@@ -46,7 +46,7 @@ async fn first_member_must_be_the_local_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_that_is_in_use_is_refused() {
-    let cluster = Cluster::of(1, CALM).await;
+    let cluster = Cluster::of(1, RELAXED_TIMING).await;
     let transport = cluster.net.transport(1);
     let error = Raft::start(cluster.config(1), Fragile, transport).await;
     assert!(matches!(error.unwrap_err(), StartError::InUse { .. }));
@@ -54,7 +54,7 @@ async fn a_directory_that_is_in_use_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_members_agree_and_followers_report_the_leader() {
-    let cluster = Cluster::of(3, CALM).await;
+    let cluster = Cluster::of(3, RELAXED_TIMING).await;
     for key in 0..50 {
         cluster.set(key, key * 2).await;
     }
@@ -79,7 +79,7 @@ async fn three_members_agree_and_followers_report_the_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_reads_what_the_leader_acknowledged() {
-    let cluster = Cluster::of(3, CALM).await;
+    let cluster = Cluster::of(3, RELAXED_TIMING).await;
     let follower = cluster.followers()[0];
     for value in 1..100 {
         cluster.set(5, value).await;
@@ -90,8 +90,8 @@ async fn a_follower_reads_what_the_leader_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn five_members_bear_the_loss_of_two_and_refuse_after_the_third() {
-    let mut cluster = Cluster::of(5, CALM).await;
+async fn five_members_tolerate_two_failures_but_not_three() {
+    let mut cluster = Cluster::of(5, RELAXED_TIMING).await;
     cluster.set(1, 1).await;
     for _ in 0..2 {
         let leader = cluster.leader().await;
@@ -118,7 +118,7 @@ async fn five_members_bear_the_loss_of_two_and_refuse_after_the_third() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_isolated_leader_refuses_reads_and_writes_while_a_new_one_takes_them() {
-    let cluster = Cluster::of(3, CALM).await;
+    let cluster = Cluster::of(3, RELAXED_TIMING).await;
     cluster.set(1, 1).await;
     let old = cluster.leader().await;
     cluster.net.isolate(old);
@@ -154,14 +154,14 @@ async fn an_isolated_leader_refuses_reads_and_writes_while_a_new_one_takes_them(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_waits_for_no_leader_that_was_replaced() {
-    let cluster = Cluster::of(3, CALM).await;
+    let cluster = Cluster::of(3, RELAXED_TIMING).await;
     for _ in 0..5 {
         let old = cluster.leader().await;
-        let asker = if old == 1 { 2 } else { 1 };
+        let reader = if old == 1 { 2 } else { 1 };
         let follows = |status: &Status| status.leader.as_ref().is_some_and(|it| it.id == old);
-        cluster.until(asker, follows).await;
+        cluster.until(reader, follows).await;
         cluster.net.isolate(old);
-        let read = cluster.nodes[&asker].raft.read_barrier_anywhere().await;
+        let read = cluster.nodes[&reader].raft.read_barrier_anywhere().await;
         cluster.net.heal();
         match read {
             Err(ReadError::NotLeader { leader: Some(next) }) => return assert_ne!(next.id, old),
@@ -175,7 +175,7 @@ async fn a_read_waits_for_no_leader_that_was_replaced() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_isolated_follower_does_not_disturb_the_term() {
-    let cluster = Cluster::of(3, CALM).await;
+    let cluster = Cluster::of(3, RELAXED_TIMING).await;
     let leader = cluster.leader().await;
     let term = cluster.nodes[&leader].raft.status().term;
     let follower = cluster.followers()[0];
@@ -183,7 +183,7 @@ async fn an_isolated_follower_does_not_disturb_the_term() {
     // The follower loses the leader for many election timeouts.
     for value in 0..40 {
         cluster.set(1, value).await;
-        tokio::time::sleep(CALM.election_max / 4).await;
+        tokio::time::sleep(RELAXED_TIMING.election_max / 4).await;
     }
     assert_eq!(cluster.nodes[&follower].raft.status().term, term);
     cluster.net.heal();
@@ -194,7 +194,7 @@ async fn an_isolated_follower_does_not_disturb_the_term() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn losses_and_delays_slow_a_cluster_down_and_change_nothing_else() {
-    let cluster = Cluster::of(3, CALM).await;
+    let cluster = Cluster::of(3, RELAXED_TIMING).await;
     cluster.net.degrade(Duration::from_millis(20), 10);
     for key in 0..30 {
         cluster.set(key, key).await;
@@ -205,7 +205,7 @@ async fn losses_and_delays_slow_a_cluster_down_and_change_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_proposals_share_flushes() {
-    let cluster = Cluster::of(3, CALM).await;
+    let cluster = Cluster::of(3, RELAXED_TIMING).await;
     let leader = cluster.leader().await;
     let raft = cluster.nodes[&leader].raft.clone();
     let before = raft.log_stats();
@@ -232,7 +232,7 @@ async fn concurrent_proposals_share_flushes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_or_malformed_frames_are_rejected_harmlessly() {
-    let cluster = Cluster::of(1, CALM).await;
+    let cluster = Cluster::of(1, RELAXED_TIMING).await;
     let raft = &cluster.nodes[&1].raft;
     let size = MAX_PROPOSAL_BYTES + 1;
     assert_eq!(
@@ -251,7 +251,7 @@ async fn oversized_or_malformed_frames_are_rejected_harmlessly() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_leaves_hands_over_first() {
-    let mut cluster = Cluster::of(3, CALM).await;
+    let mut cluster = Cluster::of(3, RELAXED_TIMING).await;
     cluster.set(1, 1).await;
     let old = cluster.leader().await;
     let raft = cluster.nodes[&old].raft.clone();
@@ -302,7 +302,7 @@ async fn unknown_entry_stops_the_member_with_the_reason() {
 
 /// Proposes `data`, which stops a single member, and returns the failure that it reports.
 async fn stops_at(data: &'static [u8]) -> String {
-    let cluster = Cluster::new(CALM);
+    let cluster = Cluster::new(RELAXED_TIMING);
     let config = cluster.config(1);
     let transport = cluster.net.transport(1);
     let raft = Raft::start(config, Fragile, transport).await.unwrap();

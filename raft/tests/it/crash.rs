@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::support::{CALM, Cluster, encode};
+use crate::support::{Cluster, RELAXED_TIMING, encode};
 
 const DIR_VARIABLE: &str = "RAFT_TEST_CRASH_DIR";
 const KEYS: u64 = 16;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acknowledged_writes_survive_that_all_members_are_dropped_and_started_again() {
-    let mut cluster = Cluster::new(CALM);
+async fn acknowledged_writes_survive_restart_of_all_members() {
+    let mut cluster = Cluster::new(RELAXED_TIMING);
     cluster.snapshot_every = 400;
     cluster.keep_behind = 100;
     cluster.form(3).await;
@@ -142,7 +142,7 @@ fn victim() {
 
 async fn write_for_ever(dir: PathBuf) {
     let fresh = !dir.join("member-1").exists();
-    let mut cluster = Cluster::at(CALM, dir);
+    let mut cluster = Cluster::at(RELAXED_TIMING, dir);
     cluster.snapshot_every = 300;
     cluster.keep_behind = 50;
     if fresh {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use raft::{MembershipError, Role};
 
-use crate::support::{CALM, Cluster, WAIT_LIMIT, encode, member, pointed_at};
+use crate::support::{Cluster, RELAXED_TIMING, WAIT_LIMIT, encode, leader_hint, member};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_joins_as_a_learner_and_votes_when_promoted() {
-    let mut cluster = Cluster::of(1, CALM).await;
+    let mut cluster = Cluster::of(1, RELAXED_TIMING).await;
     cluster.set(1, 1).await;
     cluster.start(2).await;
     let leader = cluster.nodes[&1].raft.clone();
@@ -35,8 +35,8 @@ async fn member_joins_as_a_learner_and_votes_when_promoted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_never_answers_is_not_let_in() {
-    let cluster = Cluster::of(1, CALM).await;
+async fn unreachable_member_is_not_added() {
+    let cluster = Cluster::of(1, RELAXED_TIMING).await;
     let leader = &cluster.nodes[&1].raft;
     let soon = Duration::from_millis(300);
     let error = leader.add_member(member(2), soon).await.unwrap_err();
@@ -47,8 +47,8 @@ async fn a_member_that_never_answers_is_not_let_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_id_is_not_given_to_another_member() {
-    let cluster = Cluster::of(2, CALM).await;
+async fn member_id_is_not_reused() {
+    let cluster = Cluster::of(2, RELAXED_TIMING).await;
     let leader = cluster.leader().await;
     let raft = &cluster.nodes[&leader].raft;
     let mut other = member(2);
@@ -64,7 +64,7 @@ async fn an_id_is_not_given_to_another_member() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_removed_down_to_the_last_one() {
-    let mut cluster = Cluster::of(3, CALM).await;
+    let mut cluster = Cluster::of(3, RELAXED_TIMING).await;
     cluster.set(1, 1).await;
     let leader = cluster.leader().await;
     let raft = cluster.nodes[&leader].raft.clone();
@@ -94,14 +94,14 @@ async fn members_are_removed_down_to_the_last_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_to_be_removed_hands_over_and_names_its_successor() {
-    let cluster = Cluster::of(3, CALM).await;
+    let cluster = Cluster::of(3, RELAXED_TIMING).await;
     let old = cluster.leader().await;
     let error = cluster.nodes[&old]
         .raft
         .remove_member(old)
         .await
         .unwrap_err();
-    let new = pointed_at(&error).expect("a successor is named");
+    let new = leader_hint(&error).expect("a successor is named");
     assert_ne!(new, old);
     let new = cluster.remove(old).await;
     let status = cluster.nodes[&new].raft.status();
@@ -112,7 +112,7 @@ async fn a_leader_that_is_to_be_removed_hands_over_and_names_its_successor() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removal_that_would_cost_the_quorum_is_refused() {
-    let mut cluster = Cluster::of(3, CALM).await;
+    let mut cluster = Cluster::of(3, RELAXED_TIMING).await;
     let leader = cluster.leader().await;
     let followers = cluster.followers();
     cluster.kill(followers[0]);
@@ -132,7 +132,7 @@ async fn a_removal_that_would_cost_the_quorum_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_refuse_changes_and_point_at_the_leader() {
-    let cluster = Cluster::of(3, CALM).await;
+    let cluster = Cluster::of(3, RELAXED_TIMING).await;
     let leader = cluster.leader().await;
     let follower = cluster.followers()[0];
     cluster
@@ -145,13 +145,13 @@ async fn followers_refuse_changes_and_point_at_the_leader() {
         raft.transfer_leader(None).await.unwrap_err(),
     ];
     for error in errors {
-        assert_eq!(pointed_at(&error), Some(leader), "{error}");
+        assert_eq!(leader_hint(&error), Some(leader), "{error}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_changes_are_serialized() {
-    let mut cluster = Cluster::of(1, CALM).await;
+    let mut cluster = Cluster::of(1, RELAXED_TIMING).await;
     for id in 2..=5 {
         cluster.start(id).await;
     }
@@ -167,7 +167,7 @@ async fn concurrent_changes_are_serialized() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_moves_to_the_member_that_was_named() {
-    let cluster = Cluster::of(3, CALM).await;
+    let cluster = Cluster::of(3, RELAXED_TIMING).await;
     for target in [3, 1, 2] {
         cluster
             .change(|raft| async move { raft.transfer_leader(Some(target)).await })
@@ -187,7 +187,7 @@ async fn leadership_moves_to_the_member_that_was_named() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_transfer_loses_no_concurrent_writes() {
-    let cluster = Cluster::of(3, CALM).await;
+    let cluster = Cluster::of(3, RELAXED_TIMING).await;
     let leader = cluster.leader().await;
     let raft = cluster.nodes[&leader].raft.clone();
     let writers: Vec<_> = (0..8u64)
@@ -212,7 +212,7 @@ async fn leadership_transfer_loses_no_concurrent_writes() {
         .await;
     // On a very busy host, leadership may already have moved.
     while let Err(error) = raft.transfer_leader(None).await {
-        if pointed_at(&error).is_some_and(|other| other != leader) {
+        if leader_hint(&error).is_some_and(|other| other != leader) {
             break;
         }
     }
@@ -228,7 +228,7 @@ async fn leadership_transfer_loses_no_concurrent_writes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_is_found_again_at_its_new_address() {
-    let mut cluster = Cluster::of(3, CALM).await;
+    let mut cluster = Cluster::of(3, RELAXED_TIMING).await;
     let moved = cluster.followers()[0];
     cluster.kill(moved);
     cluster.start_at(moved, "elsewhere:1").await;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use raft::{Former, Seal, Sealing, salvage};
 use test_support::golden_file;
 
-use crate::support::{CALM, Cluster, Store};
+use crate::support::{Cluster, RELAXED_TIMING, Store};
 
 /// Number of keys in the snapshot, and in total with the log after it.
 const KEYS: [u64; 2] = [5, 8];
@@ -33,7 +33,7 @@ fn copy(from: &Path, to: &Path) {
 
 async fn write(into: &Path) {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::at(CALM, dir.path().to_owned());
+    let mut cluster = Cluster::at(RELAXED_TIMING, dir.path().to_owned());
     cluster.form(1).await;
     for key in 0..KEYS[1] {
         if key == KEYS[0] {
@@ -69,8 +69,8 @@ async fn logs_and_snapshots_of_every_release_are_read() {
             let mut machine = Store::default();
             salvage(dir.path(), 1, Some(&sealing), &mut machine).unwrap();
             let values = machine.view().lock().unwrap().values.clone();
-            let wanted = (0..KEYS[1]).map(|key| (key, key + 1)).collect();
-            assert_eq!(values, wanted, "{}", path.display());
+            let expected = (0..KEYS[1]).map(|key| (key, key + 1)).collect();
+            assert_eq!(values, expected, "{}", path.display());
         }
     });
     read.await.unwrap();

@@ -3,14 +3,14 @@
 
 use raft::{ERA, Machine as _, create_from_snapshot, salvage};
 
-use crate::support::{CALM, Cluster, Store, WAIT_LIMIT, encode, member};
+use crate::support::{Cluster, RELAXED_TIMING, Store, WAIT_LIMIT, encode, member};
 
 /// The ID of the recovered member.
-const ANEW: u64 = 100;
+const RECOVERED_ID: u64 = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_member_recovers_all_acknowledged_writes() {
-    let mut cluster = Cluster::new(CALM);
+    let mut cluster = Cluster::new(RELAXED_TIMING);
     cluster.snapshot_every = 40;
     cluster.keep_behind = 10;
     cluster.form(3).await;
@@ -22,14 +22,15 @@ async fn one_member_recovers_all_acknowledged_writes() {
         cluster.kill(id);
     }
     let old = cluster.config(3);
-    let new = cluster.config(ANEW);
+    let new = cluster.config(RECOVERED_ID);
     let rescued = tokio::task::spawn_blocking(move || {
         let mut machine = Store::default();
         let found = salvage(&old.dir, 3, old.sealing.as_ref(), &mut machine).unwrap();
         let state = machine.snapshot()().unwrap();
         let sealing = new.sealing.as_ref();
         let position = found.in_next_era();
-        let begin = || create_from_snapshot(&new.dir, member(ANEW), sealing, position, &state);
+        let begin =
+            || create_from_snapshot(&new.dir, member(RECOVERED_ID), sealing, position, &state);
         begin().unwrap();
         let error = begin().unwrap_err();
         assert!(error.to_string().contains("already exists"), "{error}");
@@ -39,30 +40,35 @@ async fn one_member_recovers_all_acknowledged_writes() {
     assert!(position.index > 100 && position.term < ERA, "{position:?}");
 
     // The other two return and form a majority of the old group.
-    for id in [ANEW, 1, 2] {
+    for id in [RECOVERED_ID, 1, 2] {
         cluster.start(id).await;
     }
-    let status = cluster.until(ANEW, |status| status.is_leader()).await;
+    let status = cluster
+        .until(RECOVERED_ID, |status| status.is_leader())
+        .await;
     assert!(status.term >= ERA, "{status:?}");
-    assert_eq!(status.members, [member(ANEW)]);
-    let values = cluster.values(ANEW);
+    assert_eq!(status.members, [member(RECOVERED_ID)]);
+    let values = cluster.values(RECOVERED_ID);
     assert_eq!(values.len(), 100);
     assert!(values.iter().all(|(key, value)| *value == key + 1));
     cluster.until(1, |status| status.leader.is_some()).await;
-    let alone = cluster.nodes[&ANEW].raft.clone();
+    let alone = cluster.nodes[&RECOVERED_ID].raft.clone();
     alone.propose(encode(7, 70)).await.unwrap();
-    assert_eq!(cluster.values(ANEW)[&7], 70);
+    assert_eq!(cluster.values(RECOVERED_ID)[&7], 70);
     assert_eq!(cluster.values(1)[&7], 8, "they are two groups");
 
     // The new group can grow, and a new member receives the whole state.
-    cluster.start(ANEW + 1).await;
-    let joined = alone.add_member(member(ANEW + 1), WAIT_LIMIT);
+    cluster.start(RECOVERED_ID + 1).await;
+    let joined = alone.add_member(member(RECOVERED_ID + 1), WAIT_LIMIT);
     joined.await.unwrap();
     let written = alone.propose(encode(8, 80)).await.unwrap();
-    let joined = &cluster.nodes[&(ANEW + 1)].raft;
+    let joined = &cluster.nodes[&(RECOVERED_ID + 1)].raft;
     joined
         .wait_applied(written.index, WAIT_LIMIT)
         .await
         .unwrap();
-    assert_eq!(cluster.values(ANEW + 1), cluster.values(ANEW));
+    assert_eq!(
+        cluster.values(RECOVERED_ID + 1),
+        cluster.values(RECOVERED_ID)
+    );
 }

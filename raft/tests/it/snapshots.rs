@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::{CALM, Cluster, WAIT_LIMIT};
+use crate::support::{Cluster, RELAXED_TIMING, WAIT_LIMIT};
 
 fn small(mut cluster: Cluster) -> Cluster {
     cluster.snapshot_every = 50;
@@ -18,7 +18,7 @@ async fn fill(cluster: &Cluster, keys: std::ops::Range<u64>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_joins_late_gets_a_snapshot() {
-    let mut cluster = small(Cluster::new(CALM));
+    let mut cluster = small(Cluster::new(RELAXED_TIMING));
     cluster.form(1).await;
     fill(&cluster, 0..300).await;
     // If the leader compacted again during the transfer, the new member would need a second snapshot.
@@ -37,7 +37,7 @@ async fn a_member_that_joins_late_gets_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_away_for_long_catches_up_by_a_snapshot() {
-    let mut cluster = small(Cluster::new(CALM));
+    let mut cluster = small(Cluster::new(RELAXED_TIMING));
     cluster.form(3).await;
     fill(&cluster, 0..20).await;
     let away = cluster.followers()[0];
@@ -57,7 +57,7 @@ async fn a_member_that_was_away_for_long_catches_up_by_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_starts_from_its_snapshot_and_the_log_behind_it() {
-    let mut cluster = small(Cluster::new(CALM));
+    let mut cluster = small(Cluster::new(RELAXED_TIMING));
     cluster.form(1).await;
     for round in 1..4 {
         fill(&cluster, 0..130 * round).await;
@@ -73,7 +73,7 @@ async fn a_member_starts_from_its_snapshot_and_the_log_behind_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_that_is_slow_to_encode_stops_no_write() {
-    let cluster = Cluster::of(1, CALM).await;
+    let cluster = Cluster::of(1, RELAXED_TIMING).await;
     fill(&cluster, 0..10).await;
     let node = &cluster.nodes[&1];
     let gate = node.gate.clone();
@@ -100,7 +100,7 @@ async fn a_snapshot_that_is_slow_to_encode_stops_no_write() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_arrives_over_a_network_that_loses_and_delays() {
-    let mut cluster = small(Cluster::new(CALM));
+    let mut cluster = small(Cluster::new(RELAXED_TIMING));
     cluster.form(1).await;
     fill(&cluster, 0..300).await;
     cluster.until(1, |status| status.purged > Some(150)).await;

@@ -4,13 +4,13 @@ use std::time::Instant;
 
 use raft::Raft;
 
-use crate::support::{CALM, Cluster, WAIT_LIMIT, encode};
+use crate::support::{Cluster, RELAXED_TIMING, WAIT_LIMIT, encode};
 
 const ROUNDS: usize = 100;
-const ASKERS: u64 = 12;
+const CLIENTS: u64 = 12;
 
 /// Sends requests in a tight loop until one fails. Each of the three kinds uses different channels.
-async fn ask_until_it_stops(raft: Raft, nth: u64) {
+async fn request_until_stopped(raft: Raft, nth: u64) {
     let began = Instant::now();
     while began.elapsed() < WAIT_LIMIT {
         let answered = match nth % 3 {
@@ -28,13 +28,14 @@ async fn ask_until_it_stops(raft: Raft, nth: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 6)]
 async fn requests_to_a_stopping_member_get_a_response() {
     for round in 0..ROUNDS {
-        let mut cluster = Cluster::of(1, CALM).await;
+        let mut cluster = Cluster::of(1, RELAXED_TIMING).await;
         let raft = &cluster.nodes[&1].raft;
-        let askers = (0..ASKERS).map(|nth| tokio::spawn(ask_until_it_stops(raft.clone(), nth)));
-        let askers: Vec<_> = askers.collect();
+        let clients =
+            (0..CLIENTS).map(|nth| tokio::spawn(request_until_stopped(raft.clone(), nth)));
+        let clients: Vec<_> = clients.collect();
         raft.propose(encode(0, 0)).await.unwrap();
         cluster.kill(1);
-        for (nth, asker) in askers.into_iter().enumerate() {
+        for (nth, asker) in clients.into_iter().enumerate() {
             let answered = tokio::time::timeout(WAIT_LIMIT, asker).await;
             let answered =
                 answered.unwrap_or_else(|_| panic!("reader {nth} waits in round {round}"));

@@ -8,18 +8,18 @@ use std::path::Path;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
-use super::member::{Found, Member};
-use super::story::{DIR, FAULTS, ID, Step, Story, dir};
+use super::member::{Member, RecoveredState};
+use super::story::{DIR, FAULTS, History, ID, Step, dir};
 use crate::disk::{Damage, Fate, SimDisk, Unsynced, Volume};
 use crate::error::StartError;
 use crate::seal::Sealing;
 
 /// With up to this many unsynced changes, every subset is tried. With more, a sample of the same
 /// size is.
-const MOST_UNSYNCED: usize = 4;
+const MAX_EXHAUSTIVE_UNSYNCED: usize = 4;
 
 /// Number of corruptions tried per history.
-const DAMAGES: usize = 40;
+const CORRUPTIONS_PER_HISTORY: usize = 40;
 
 /// Event counts by name.
 #[derive(Debug, Default)]
@@ -46,11 +46,14 @@ impl Tally {
 }
 
 /// Starts a member on `disk` and checks that it has everything that it acknowledged.
-async fn start(story: &Story, disk: &SimDisk, moment: u64, cause: &dyn Debug) -> Found {
+async fn start(story: &History, disk: &SimDisk, moment: u64, cause: &dyn Debug) -> RecoveredState {
     let found = async {
         let opened = Member::open(&dir(disk), ID, story.sealing.as_ref()).await;
         let mut member = opened.map_err(|error| format!("it does not start: {error}"))?;
-        let found = member.look().await.map_err(|error| error.to_string())?;
+        let found = member
+            .read_state()
+            .await
+            .map_err(|error| error.to_string())?;
         member.stop().await;
         story.verify(&found, moment).map(|()| found)
     };
@@ -59,11 +62,11 @@ async fn start(story: &Story, disk: &SimDisk, moment: u64, cause: &dyn Debug) ->
 }
 
 /// Cuts the power after each disk operation of a history, with various outcomes.
-pub(super) async fn cut_power_everywhere(story: Story, mut random: StdRng) -> Tally {
+pub(super) async fn cut_power_everywhere(story: History, mut random: StdRng) -> Tally {
     assert_eq!(story.failure, None);
     let mut tally = Tally::default();
     let mut seen = HashSet::new();
-    for (moment, volume) in (1..).zip(&story.moments) {
+    for (moment, volume) in (1..).zip(&story.disk_states) {
         for fates in fates(volume, &mut random) {
             let left = volume.cut(&fates);
             if !seen.insert(key(&story, &left, moment)) {
@@ -100,7 +103,7 @@ pub(super) async fn cut_power_everywhere(story: Story, mut random: StdRng) -> Ta
 
 /// After a process crash, the next process reads the unsynced data. It may report that data to
 /// other members, so the data must survive a later power cut.
-async fn end_process(story: &Story, volume: &Volume, moment: u64) {
+async fn end_process(story: &History, volume: &Volume, moment: u64) {
     let disk = SimDisk::holding(volume.clone());
     let told = start(story, &disk, moment, &"the process ended").await;
     let disk = SimDisk::holding(disk.volume().cut(&[]));
@@ -120,10 +123,11 @@ fn fates(volume: &Volume, random: &mut StdRng) -> Vec<Vec<Fate>> {
         let bits = (0..unsynced.len()).map(|at| kept.rotate_right(at as u32) & 1);
         bits.map(|bit| [Fate::Lost, Fate::Kept][bit]).collect()
     };
-    let mut fates: Vec<_> = if unsynced.len() <= MOST_UNSYNCED {
+    let mut fates: Vec<_> = if unsynced.len() <= MAX_EXHAUSTIVE_UNSYNCED {
         (0..1 << unsynced.len()).map(subset).collect()
     } else {
-        let drawn = (2..1 << MOST_UNSYNCED).map(|_| subset(random.random_range(0..usize::MAX)));
+        let drawn =
+            (2..1 << MAX_EXHAUSTIVE_UNSYNCED).map(|_| subset(random.random_range(0..usize::MAX)));
         [subset(0), subset(usize::MAX)]
             .into_iter()
             .chain(drawn)
@@ -139,15 +143,15 @@ fn fates(volume: &Volume, random: &mut StdRng) -> Vec<Vec<Fate>> {
 }
 
 /// Returns a key that deduplicates disks with the same content and the same acknowledged state.
-fn key(story: &Story, volume: &Volume, moment: u64) -> (u64, usize, usize) {
+fn key(story: &History, volume: &Volume, moment: u64) -> (u64, usize, usize) {
     let mut hasher = DefaultHasher::new();
     volume.hash(&mut hasher);
-    let owed = story.log.promised(moment);
-    (hasher.finish(), owed, story.snapshot.promised(moment))
+    let owed = story.log.acknowledged(moment);
+    (hasher.finish(), owed, story.snapshot.acknowledged(moment))
 }
 
 /// Runs `steps` with each kind of I/O error injected, then restarts the member and checks it.
-pub(super) async fn fail_somewhere(
+pub(super) async fn inject_io_errors(
     steps: Vec<Step>,
     sealing: Option<Sealing>,
     mut random: StdRng,
@@ -156,7 +160,7 @@ pub(super) async fn fail_somewhere(
     for fault in FAULTS {
         let disk = SimDisk::default();
         disk.fail(random.random_range(0..150), fault);
-        let story = Story::live(&disk, sealing.clone(), &steps).await;
+        let story = History::execute(&disk, sealing.clone(), &steps).await;
         if disk.fired(fault) == 0 {
             continue;
         }
@@ -174,10 +178,10 @@ pub(super) async fn fail_somewhere(
 }
 
 /// Corrupts durable data, and checks that this is either detected or harmless.
-pub(super) async fn damage_somewhere(story: Story, mut random: StdRng) -> Tally {
+pub(super) async fn inject_corruption(story: History, mut random: StdRng) -> Tally {
     let mut tally = Tally::default();
-    let end = story.moments.len() as u64;
-    let settled = story.moments.last().expect("it has done something");
+    let end = story.disk_states.len() as u64;
+    let settled = story.disk_states.last().expect("it has done something");
     let settled = settled.cut(&vec![Fate::Kept; settled.unsynced().len()]);
     let truth = start(
         &story,
@@ -191,9 +195,9 @@ pub(super) async fn damage_somewhere(story: Story, mut random: StdRng) -> Tally 
     let files: Vec<_> = files.into_iter().collect();
     let newest = files.iter().rfind(|(path, _)| path.starts_with(log_dir()));
     let newest = newest.map(|(path, _)| path);
-    for _ in 0..DAMAGES {
+    for _ in 0..CORRUPTIONS_PER_HISTORY {
         let (path, bytes) = &files[random.random_range(0..files.len())];
-        let damage = draw_damage(bytes.len() as u64, &mut random);
+        let damage = random_damage(bytes.len() as u64, &mut random);
         let mut damaged = settled.clone();
         if !damaged.damage(path, damage) {
             continue;
@@ -204,12 +208,12 @@ pub(super) async fn damage_somewhere(story: Story, mut random: StdRng) -> Tally 
         let mut member = match opened {
             Ok(member) => member,
             Err(error) => {
-                expect_place(&error, path, damage, &cause);
+                assert_names_location(&error, path, damage, &cause);
                 tally.count(format!("{} refused", kind(damage)));
                 continue;
             }
         };
-        let found = member.look().await.unwrap();
+        let found = member.read_state().await.unwrap();
         member.stop().await;
         tally.count("harmless damage");
         assert!(
@@ -232,7 +236,7 @@ fn log_dir() -> String {
     format!("{DIR}/log")
 }
 
-fn draw_damage(length: u64, random: &mut StdRng) -> Damage {
+fn random_damage(length: u64, random: &mut StdRng) -> Damage {
     let offset = random.random_range(0..length);
     match random.random_range(0..4) {
         0 => Damage::End { offset },
@@ -257,7 +261,7 @@ const fn kind(damage: Damage) -> &'static str {
 }
 
 /// Asserts that the error names the location of the damage.
-fn expect_place(error: &StartError, path: &Path, damage: Damage, cause: &str) {
+fn assert_names_location(error: &StartError, path: &Path, damage: Damage, cause: &str) {
     match error {
         StartError::Damaged { file, offset, .. } => {
             if let Damage::Flip {

@@ -36,7 +36,7 @@ pub(super) struct LogState {
 pub(super) type Snapshot = (SnapshotMeta, Vec<u8>);
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Found {
+pub(super) struct RecoveredState {
     pub(super) log: LogState,
     pub(super) committed: Option<LogId>,
     pub(super) snapshot: Option<Snapshot>,
@@ -67,7 +67,7 @@ impl Member {
         })
     }
 
-    pub(super) async fn look(&mut self) -> io::Result<Found> {
+    pub(super) async fn read_state(&mut self) -> io::Result<RecoveredState> {
         let mut reader = self.log.get_log_reader().await;
         let log = LogState {
             entries: reader.try_get_log_entries(..).await?,
@@ -75,7 +75,7 @@ impl Member {
             vote: reader.read_vote().await?,
         };
         let snapshot = self.snapshots.newest();
-        Ok(Found {
+        Ok(RecoveredState {
             log,
             committed: self.log.read_committed().await?,
             snapshot: snapshot.map(|(_, file)| file.load()).transpose()?,

@@ -14,19 +14,19 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 
 use self::check::Tally;
-use self::story::{Step, Story};
+use self::story::{History, Step};
 use crate::disk::SimDisk;
 use crate::seal::{Former, Seal, Sealing};
-use crate::sim::rounds::said;
+use crate::sim::rounds::env_number;
 use crate::sim::steps;
 
 /// The steps of one history, and the seed for its random choices.
-struct Draft {
+struct HistoryScript {
     seed: u64,
     steps: Vec<Step>,
 }
 
-impl Draft {
+impl HistoryScript {
     /// Returns the encryption settings. Every second history is encrypted.
     fn sealing(&self) -> Option<Sealing> {
         self.seed.is_multiple_of(2).then(|| Sealing {
@@ -40,15 +40,15 @@ impl Draft {
     }
 
     /// Runs the steps on a disk without faults.
-    async fn live(&self) -> Story {
-        Story::live(&SimDisk::default(), self.sealing(), &self.steps).await
+    async fn execute(&self) -> History {
+        History::execute(&SimDisk::default(), self.sealing(), &self.steps).await
     }
 }
 
 /// Returns scripted histories that are sensitive to ordering, followed by random ones.
-fn drafts() -> Vec<Draft> {
-    let seed: u64 = said("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
-    let count: u64 = said("SWARMR_TEST_POWER_CUTS").unwrap_or(50);
+fn scripts() -> Vec<HistoryScript> {
+    let seed: u64 = env_number("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
+    let count: u64 = env_number("SWARMR_TEST_POWER_CUTS").unwrap_or(50);
     println!("runs of PROPTEST_RNG_SEED={seed}");
     let append = |count, bytes| Step::Append { count, bytes };
     let build = |behind| Step::Snapshot { bytes: 900, behind };
@@ -97,29 +97,29 @@ fn drafts() -> Vec<Draft> {
     });
     (seed..)
         .zip(written.chain(drawn))
-        .map(|(seed, steps)| Draft { seed, steps })
+        .map(|(seed, steps)| HistoryScript { seed, steps })
         .collect()
 }
 
 /// Runs `work` on every history and sums the counts.
-fn in_every_life<F>(work: impl Fn(Draft) -> F) -> Tally
+fn for_each_history<F>(work: impl Fn(HistoryScript) -> F) -> Tally
 where
     F: Future<Output = Tally> + 'static,
 {
     let mut tally = Tally::default();
-    for draft in drafts() {
-        println!("{}: {:?}", draft.seed, draft.steps);
-        let done = steps::run(draft.seed, work(draft));
+    for script in scripts() {
+        println!("{}: {:?}", script.seed, script.steps);
+        let done = steps::run(script.seed, work(script));
         tally.add(done.expect("it ends"));
     }
     tally
 }
 
 #[test]
-fn a_power_cut_at_any_moment_takes_nothing_that_was_promised() {
-    let tally = in_every_life(|draft| async move {
-        let story = draft.live().await;
-        check::cut_power_everywhere(story, draft.random()).await
+fn power_cut_loses_no_acknowledged_write() {
+    let tally = for_each_history(|script| async move {
+        let story = script.execute().await;
+        check::cut_power_everywhere(story, script.random()).await
     });
     tally.expect(&[
         "power cut",
@@ -133,20 +133,20 @@ fn a_power_cut_at_any_moment_takes_nothing_that_was_promised() {
 }
 
 #[test]
-fn after_an_error_of_the_disk_nothing_is_promised_that_is_not_there() {
-    let tally = in_every_life(|draft| async move {
-        let sealing = draft.sealing();
-        let random = draft.random();
-        check::fail_somewhere(draft.steps, sealing, random).await
+fn disk_error_never_acknowledges_a_lost_write() {
+    let tally = for_each_history(|script| async move {
+        let sealing = script.sealing();
+        let random = script.random();
+        check::inject_io_errors(script.steps, sealing, random).await
     });
     tally.expect(&["Write", "ShortWrite", "Full", "Sync"]);
 }
 
 #[test]
-fn damage_is_refused_with_its_place_or_makes_no_difference() {
-    let tally = in_every_life(|draft| async move {
-        let story = draft.live().await;
-        check::damage_somewhere(story, draft.random()).await
+fn corruption_is_reported_with_its_location_or_harmless() {
+    let tally = for_each_history(|script| async move {
+        let story = script.execute().await;
+        check::inject_corruption(story, script.random()).await
     });
     tally.expect(&[
         "flip refused",

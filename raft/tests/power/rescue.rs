@@ -6,8 +6,8 @@ use std::io;
 use bytes::Bytes;
 
 use super::member::Member;
-use super::story::{ID, Story, dir};
-use super::{Draft, drafts};
+use super::story::{History, ID, dir};
+use super::{HistoryScript, scripts};
 use crate::disk::{Fate, SimDisk};
 use crate::machine::Machine;
 use crate::recovery::{create_from_snapshot, salvage};
@@ -41,14 +41,14 @@ impl Machine for Memory {
 }
 
 #[test]
-fn a_rescue_harms_nothing_before_it_is_done() {
-    for draft in drafts().into_iter().take(10) {
-        rescue(draft);
+fn interrupted_recovery_loses_nothing() {
+    for script in scripts().into_iter().take(10) {
+        rescue(script);
     }
 }
 
 /// Returns the snapshot's state with the later log entries applied.
-fn everything(story: &Story) -> Vec<u8> {
+fn final_state(story: &History) -> Vec<u8> {
     let (last, mut state) = match story.snapshot.last() {
         Some((meta, state)) => (meta.last_log_id, state.clone()),
         None => (None, Vec::new()),
@@ -62,15 +62,15 @@ fn everything(story: &Story) -> Vec<u8> {
     state
 }
 
-fn rescue(draft: Draft) {
-    let sealing = draft.sealing();
-    let story = steps::run(draft.seed, async move { draft.live().await });
+fn rescue(script: HistoryScript) {
+    let sealing = script.sealing();
+    let story = steps::run(script.seed, async move { script.execute().await });
     let story = story.expect("it ends");
-    let disk = SimDisk::holding(story.moments.last().expect("it did something").clone());
+    let disk = SimDisk::holding(story.disk_states.last().expect("it did something").clone());
     disk.record();
     let mut machine = Memory::default();
     let found = salvage(dir(&disk), ID, sealing.as_ref(), &mut machine).unwrap();
-    assert!(machine.0 == everything(&story), "each entry counts once");
+    assert!(machine.0 == final_state(&story), "each entry counts once");
     let position = found.in_next_era();
     let member = crate::Member {
         id: ANEW,
@@ -79,25 +79,25 @@ fn rescue(draft: Draft) {
     };
     let next = disk.path("/next");
     create_from_snapshot(next, member, sealing.as_ref(), position, &machine.0).unwrap();
-    let moments = disk.take_history();
+    let disk_states = disk.take_history();
     let checked = steps::run(0, async move {
         let truth = story.log.last();
-        for volume in &moments {
+        for volume in &disk_states {
             for outcome in [Fate::Lost, Fate::Kept] {
                 let left = volume.cut(&vec![outcome; volume.unsynced().len()]);
                 let disk = SimDisk::holding(left);
                 let mut old = Member::open(&dir(&disk), ID, sealing.as_ref())
                     .await
                     .unwrap();
-                assert_eq!(old.look().await.unwrap().log, *truth);
+                assert_eq!(old.read_state().await.unwrap().log, *truth);
                 old.stop().await;
             }
         }
-        let left = SimDisk::holding(moments[moments.len() - 1].cut(&[]));
+        let left = SimDisk::holding(disk_states[disk_states.len() - 1].cut(&[]));
         let mut new = Member::open(&left.path("/next"), ANEW, sealing.as_ref())
             .await
             .unwrap();
-        let found = new.look().await.unwrap();
+        let found = new.read_state().await.unwrap();
         assert_eq!(found.log.vote, Some(Vote::new(position.term, ANEW)));
         assert_eq!(found.log.last().map(|id| id.index), Some(position.index));
         assert_eq!(found.snapshot.map(|(_, state)| state), Some(machine.0));

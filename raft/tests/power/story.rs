@@ -7,8 +7,8 @@ use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
-use super::member::{Found, LogState, Member, Snapshot};
-use super::promises::Promises;
+use super::member::{LogState, Member, RecoveredState, Snapshot};
+use super::promises::DurabilityModel;
 use crate::disk::{DiskPath, Fault, SimDisk, Volume};
 use crate::log::payload;
 use crate::member::MemberId;
@@ -46,23 +46,23 @@ pub(super) enum Step {
 
 /// The record of a member's run through a list of steps.
 #[derive(Debug)]
-pub(super) struct Story {
+pub(super) struct History {
     pub(super) sealing: Option<Sealing>,
-    pub(super) log: Promises<LogState>,
-    pub(super) snapshot: Promises<Option<Snapshot>>,
+    pub(super) log: DurabilityModel<LogState>,
+    pub(super) snapshot: DurabilityModel<Option<Snapshot>>,
     /// Every entry that was ever appended.
     pub(super) written: Vec<Entry>,
     committed: Vec<LogId>,
     /// The disk's content after each operation.
-    pub(super) moments: Vec<Volume>,
+    pub(super) disk_states: Vec<Volume>,
     /// The error that ended the run early, if any.
     pub(super) failure: Option<String>,
 }
 
 /// A member that is running its steps.
-struct Life<'a> {
+struct MemberRun<'a> {
     disk: &'a SimDisk,
-    story: &'a mut Story,
+    story: &'a mut History,
     /// `None` until it starts.
     member: Option<Member>,
     term: u64,
@@ -97,37 +97,37 @@ pub(super) fn draw(random: &mut StdRng) -> Vec<Step> {
     steps
 }
 
-impl Story {
+impl History {
     /// Runs `steps` on a member, stopping at the first disk error.
-    pub(super) async fn live(disk: &SimDisk, sealing: Option<Sealing>, steps: &[Step]) -> Self {
+    pub(super) async fn execute(disk: &SimDisk, sealing: Option<Sealing>, steps: &[Step]) -> Self {
         disk.record();
         let mut story = Self {
             sealing,
-            log: Promises::new(LogState::default()),
-            snapshot: Promises::new(None),
+            log: DurabilityModel::new(LogState::default()),
+            snapshot: DurabilityModel::new(None),
             written: Vec::new(),
             committed: Vec::new(),
-            moments: Vec::new(),
+            disk_states: Vec::new(),
             failure: None,
         };
-        let mut life = Life {
+        let mut member_run = MemberRun {
             disk,
             story: &mut story,
             member: None,
             term: 0,
         };
-        let lived = life.take(steps).await;
-        story.failure = lived.err().map(|error| error.to_string());
-        story.moments = disk.take_history();
+        let outcome = member_run.take(steps).await;
+        story.failure = outcome.err().map(|error| error.to_string());
+        story.disk_states = disk.take_history();
         story
     }
 
     /// Checks that `found` is a valid state after `moment` disk operations: it has everything
     /// acknowledged, and nothing that was never requested.
-    pub(super) fn verify(&self, found: &Found, moment: u64) -> Result<(), String> {
+    pub(super) fn verify(&self, found: &RecoveredState, moment: u64) -> Result<(), String> {
         if !self.log.possible(moment).any(|log| *log == found.log) {
-            let wanted: Vec<_> = self.log.possible(moment).collect();
-            return Err(format!("the log is {:#?}, not of {wanted:#?}", found.log));
+            let expected: Vec<_> = self.log.possible(moment).collect();
+            return Err(format!("the log is {:#?}, not of {expected:#?}", found.log));
         }
         let mut snapshots = self.snapshot.possible(moment);
         if !snapshots.any(|snapshot| *snapshot == found.snapshot) {
@@ -143,7 +143,7 @@ impl Story {
     }
 }
 
-impl Life<'_> {
+impl MemberRun<'_> {
     async fn take(&mut self, steps: &[Step]) -> io::Result<()> {
         self.restart().await?;
         for step in steps {
@@ -173,7 +173,7 @@ impl Life<'_> {
         if FAULTS.iter().any(|fault| self.disk.fired(*fault) > 0) {
             return Err(io::Error::other("something went wrong before"));
         }
-        self.promise();
+        self.acknowledge();
         let member = Member::open(&dir(self.disk), ID, self.story.sealing.as_ref()).await;
         self.member = Some(member.map_err(io::Error::other)?);
         Ok(())
@@ -183,14 +183,14 @@ impl Life<'_> {
         self.member.as_mut().expect("it was started")
     }
 
-    fn ask(&mut self, change: impl FnOnce(&mut LogState)) {
+    fn request(&mut self, change: impl FnOnce(&mut LogState)) {
         let mut log = self.story.log.last().clone();
         change(&mut log);
-        self.story.log.ask(self.disk.operations(), log);
+        self.story.log.request(self.disk.operations(), log);
     }
 
-    fn promise(&mut self) {
-        self.story.log.promise(self.disk.operations());
+    fn acknowledge(&mut self) {
+        self.story.log.acknowledge(self.disk.operations());
     }
 
     fn last(&self) -> Option<LogId> {
@@ -202,19 +202,19 @@ impl Life<'_> {
         let indexes = first..first + count;
         let entries: Vec<Entry> = indexes.map(|at| entry(self.term, at, bytes)).collect();
         self.story.written.extend(entries.iter().cloned());
-        self.ask(|log| log.entries.extend(entries.iter().cloned()));
+        self.request(|log| log.entries.extend(entries.iter().cloned()));
         let appended = self.member().log.blocking_append(entries).await;
         appended.map_err(|error| io::Error::other(error.to_string()))?;
-        self.promise();
+        self.acknowledge();
         Ok(())
     }
 
     async fn vote(&mut self) -> io::Result<()> {
         self.term += 1;
         let vote = Vote::new(self.term, ID);
-        self.ask(|log| log.vote = Some(vote));
+        self.request(|log| log.vote = Some(vote));
         self.member().log.save_vote(&vote).await?;
-        self.promise();
+        self.acknowledge();
         Ok(())
     }
 
@@ -227,7 +227,7 @@ impl Life<'_> {
             return Ok(());
         }
         self.vote().await?;
-        self.ask(|log| log.entries.truncate(log.entries.len() - count));
+        self.request(|log| log.entries.truncate(log.entries.len() - count));
         let last = self.last();
         self.member().log.truncate_after(last).await
     }
@@ -252,13 +252,15 @@ impl Life<'_> {
             return Ok(());
         }
         let (meta, state) = snapshot(committed, bytes);
-        let asked = Some((meta.clone(), state.clone()));
-        self.story.snapshot.ask(self.disk.operations(), asked);
+        let requested = Some((meta.clone(), state.clone()));
+        self.story
+            .snapshot
+            .request(self.disk.operations(), requested);
         // Without a snapshot the log is not purged.
         if self.member().snapshots.save(&meta, &state).is_err() {
             return Ok(());
         }
-        self.story.snapshot.promise(self.disk.operations());
+        self.story.snapshot.acknowledge(self.disk.operations());
         let entries = &self.story.log.last().entries;
         let upto = committed.index.checked_sub(behind);
         let upto = entries
@@ -275,8 +277,10 @@ impl Life<'_> {
         let (meta, state) = snapshot(log_id(self.term, ID, index), bytes);
         let leader = SnapshotStore::open(&SimDisk::default().path("/"), 0, None);
         let sent = leader.map_err(io::Error::other)?.save(&meta, &state)?;
-        let asked = Some((meta.clone(), state.clone()));
-        self.story.snapshot.ask(self.disk.operations(), asked);
+        let requested = Some((meta.clone(), state.clone()));
+        self.story
+            .snapshot
+            .request(self.disk.operations(), requested);
         let snapshots = &self.member().snapshots;
         let installed = || {
             let mut received = snapshots.receive()?;
@@ -289,13 +293,13 @@ impl Life<'_> {
         if installed().is_err() {
             return Ok(());
         }
-        self.story.snapshot.promise(self.disk.operations());
+        self.story.snapshot.acknowledge(self.disk.operations());
         self.story.committed.extend(meta.last_log_id);
         self.purge(log_id(self.term, ID, index)).await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        self.ask(|log| {
+        self.request(|log| {
             log.entries.retain(|entry| entry.log_id.index > upto.index);
             log.purged = Some(upto);
         });
@@ -321,7 +325,7 @@ pub(super) fn dir(disk: &SimDisk) -> DiskPath {
 fn entry(term: u64, index: u64, bytes: usize) -> Entry {
     Entry {
         log_id: log_id(term, ID, index),
-        payload: payload::normal(Bytes::from(filling(term + index, bytes))),
+        payload: payload::normal(Bytes::from(fill_bytes(term + index, bytes))),
     }
 }
 
@@ -330,12 +334,12 @@ fn snapshot(last: LogId, bytes: usize) -> Snapshot {
         last_log_id: Some(last),
         ..SnapshotMeta::default()
     };
-    (meta, filling(last.index, bytes))
+    (meta, fill_bytes(last.index, bytes))
 }
 
 /// Returns bytes that depend on `seed` and their position. None is zero, so zeros always indicate
 /// missing data.
-fn filling(seed: u64, bytes: usize) -> Vec<u8> {
+fn fill_bytes(seed: u64, bytes: usize) -> Vec<u8> {
     (0..bytes as u64)
         .map(|at| ((seed * 31 + at * 7) % 255) as u8 + 1)
         .collect()

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use history::{Act, Operation};
+use history::{Action, Operation};
 use rand::RngExt as _;
 use tokio::time::{Instant, timeout};
 
 use super::cluster::Cluster;
-use super::network::Up;
+use super::network::RunningMember;
 use super::registers::{Change, hash_of_entry};
 use super::steps::{self, draw, pause};
 use super::witness::Event;
@@ -23,35 +23,35 @@ pub(super) const REGISTERS: u64 = 3;
 const WAIT_LIMIT: Duration = Duration::from_secs(1);
 
 /// The history of client operations on each register.
-pub(super) type Notes = Arc<Mutex<BTreeMap<u64, Vec<Operation>>>>;
+pub(super) type RegisterHistories = Arc<Mutex<BTreeMap<u64, Vec<Operation>>>>;
 
 pub(super) struct Client {
     number: u64,
     cluster: Arc<Cluster>,
-    notes: Notes,
+    histories: RegisterHistories,
     /// The member that this client believes to be the leader.
     leader: Option<MemberId>,
     /// Number of values that this client has generated.
-    made: u64,
+    values_generated: u64,
     /// The last value that this client saw in each register.
     seen: BTreeMap<u64, u64>,
 }
 
 /// The outcome of a request. A refused request has no effect, so it is left out of the history.
 enum ClientResult {
-    Done(Act),
-    Nothing(Act),
+    Done(Action),
+    Nothing(Action),
     Refused,
 }
 
 impl Client {
-    pub(super) fn new(number: u64, cluster: Arc<Cluster>, notes: Notes) -> Self {
+    pub(super) fn new(number: u64, cluster: Arc<Cluster>, histories: RegisterHistories) -> Self {
         Self {
             number,
             cluster,
-            notes,
+            histories,
             leader: None,
-            made: 0,
+            values_generated: 0,
             seen: BTreeMap::new(),
         }
     }
@@ -64,12 +64,12 @@ impl Client {
             let register = draw(|random| random.random_range(0..REGISTERS));
             let began = steps::moment();
             let seen = self.seen.get(&register).copied();
-            let heard = match (draw(|random| random.random_range(0..5)), seen) {
+            let outcome = match (draw(|random| random.random_range(0..5)), seen) {
                 (0 | 1, _) => self.read(register, up).await,
                 (2, Some(from)) => self.change(register, Some(from), up).await,
                 _ => self.change(register, None, up).await,
             };
-            let (act, ended) = match heard {
+            let (act, ended) = match outcome {
                 ClientResult::Done(act) => (act, Some(steps::moment())),
                 ClientResult::Nothing(act) => (act, None),
                 ClientResult::Refused => continue,
@@ -80,13 +80,13 @@ impl Client {
                 ended,
                 act,
             };
-            let mut notes = self.notes.lock().unwrap();
-            notes.entry(register).or_default().push(operation);
+            let mut histories = self.histories.lock().unwrap();
+            histories.entry(register).or_default().push(operation);
         }
     }
 
     /// Picks the presumed leader most of the time, and a random member otherwise.
-    fn choose(&self) -> Option<Up> {
+    fn choose(&self) -> Option<RunningMember> {
         let network = &self.cluster.network;
         if let Some(leader) = self.leader.and_then(|leader| network.find(leader))
             && draw(|random| random.random_ratio(9, 10))
@@ -102,20 +102,25 @@ impl Client {
     }
 
     /// Writes a unique value to a register.
-    async fn change(&mut self, register: u64, from: Option<u64>, up: Up) -> ClientResult {
-        self.made += 1;
-        let to = self.number * 1_000_000 + self.made;
+    async fn change(
+        &mut self,
+        register: u64,
+        from: Option<u64>,
+        up: RunningMember,
+    ) -> ClientResult {
+        self.values_generated += 1;
+        let to = self.number * 1_000_000 + self.values_generated;
         let data = Change { register, from, to }.encode();
         let raft = up.raft;
         let proposal = data.clone();
         let proposed = steps::within(up.process, async move { raft.propose(proposal).await });
         let act = |done| match from {
-            Some(from) => Act::Replace { from, to, done },
-            None => Act::Write(to),
+            Some(from) => Action::Replace { from, to, done },
+            None => Action::Write(to),
         };
         match timeout(WAIT_LIMIT, proposed).await {
             Ok(Some(Ok(applied))) => {
-                self.cluster.witness.saw(&Event::Acknowledged {
+                self.cluster.witness.record(&Event::Acknowledged {
                     index: applied.index,
                     entry: hash_of_entry(applied.term, &data),
                 });
@@ -139,8 +144,8 @@ impl Client {
         }
     }
 
-    async fn read(&mut self, register: u64, up: Up) -> ClientResult {
-        let way = if self.cluster.clocks_go_on {
+    async fn read(&mut self, register: u64, up: RunningMember) -> ClientResult {
+        let way = if self.cluster.clocks_run_while_paused {
             draw(|random| random.random_range(0..3))
         } else {
             // Only the confirmed read does not depend on clocks.
@@ -158,7 +163,7 @@ impl Client {
             if let Some(value) = value {
                 self.seen.insert(register, value);
             }
-            return ClientResult::Done(Act::Read(value));
+            return ClientResult::Done(Action::Read(value));
         }
         self.leader = None;
         ClientResult::Refused

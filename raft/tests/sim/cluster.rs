@@ -11,10 +11,10 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::faults::Fault;
-use super::network::{Network, Up};
+use super::network::{Network, RunningMember};
 use super::registers::Registers;
 use super::steps::{self, CONSENSUS, Process, WORLD};
-use super::witness::{Event, Witness};
+use super::witness::{Event, Observer};
 use crate::disk::{DiskPath, SimDisk, Volume};
 use crate::{Config, Member, MemberId, Raft, StartError, Timing};
 
@@ -29,13 +29,13 @@ const DOWN_MS: u64 = 600;
 pub(super) const JOINING: Duration = Duration::from_secs(2);
 
 /// A process that is scheduled to crash is killed after this long, even if it does no disk I/O.
-const CRASH_AT_LAST: Duration = Duration::from_millis(200);
+const CRASH_DEADLINE: Duration = Duration::from_millis(200);
 
 pub(super) struct Cluster {
     pub(super) network: Arc<Network>,
-    pub(super) witness: Arc<Witness>,
+    pub(super) witness: Arc<Observer>,
     /// Whether clocks keep running while a host is paused. Leases are valid only if they do.
-    pub(super) clocks_go_on: bool,
+    pub(super) clocks_run_while_paused: bool,
     /// `None` for a host that was removed.
     machines: Mutex<BTreeMap<MemberId, Option<Machine>>>,
     /// The content that each disk is rolled back to when its process exits.
@@ -51,11 +51,11 @@ pub(super) struct Machine {
 }
 
 impl Cluster {
-    pub(super) fn new(witness: Arc<Witness>, clocks_go_on: bool) -> Arc<Self> {
+    pub(super) fn new(witness: Arc<Observer>, clocks_run_while_paused: bool) -> Arc<Self> {
         Arc::new(Self {
             network: Network::new(witness.clone()),
             witness,
-            clocks_go_on,
+            clocks_run_while_paused,
             machines: Mutex::default(),
             older: Mutex::default(),
             adjust: Mutex::new(|_| {}),
@@ -101,7 +101,7 @@ impl Cluster {
     /// Adds a host and waits until its member is running.
     pub(super) async fn add(self: &Arc<Self>, id: MemberId) {
         let (running, runs) = oneshot::channel();
-        steps::spawn_in(WORLD, CONSENSUS, self.clone().keep(id, running));
+        steps::spawn_in(WORLD, CONSENSUS, self.clone().supervise(id, running));
         // An error means that the process exited immediately and will be restarted.
         let _ = runs.await;
     }
@@ -131,29 +131,29 @@ impl Cluster {
         };
         disk.end_before(disk.operations() + operations);
         steps::spawn_in(WORLD, CONSENSUS, async move {
-            sleep(CRASH_AT_LAST).await;
+            sleep(CRASH_DEADLINE).await;
             steps::kill(process);
         });
     }
 
     /// Crashes a process and rolls its disk back to `older`.
-    pub(super) fn put_back(&self, id: MemberId, older: Volume) {
+    pub(super) fn roll_back_disk(&self, id: MemberId, older: Volume) {
         self.older.lock().unwrap().insert(id, older);
         self.crash(id, 0);
     }
 
     /// Restarts a member's process whenever it exits, until the host is removed.
-    async fn keep(self: Arc<Self>, id: MemberId, running: oneshot::Sender<()>) {
+    async fn supervise(self: Arc<Self>, id: MemberId, running: oneshot::Sender<()>) {
         let mut disk = SimDisk::default();
         let mut running = Some(running);
-        let mut life = 1;
+        let mut incarnation = 1;
         loop {
             // The sender is dropped when the process exits.
-            let _ = self.start(id, life, &disk, running.take()).await;
+            let _ = self.start(id, incarnation, &disk, running.take()).await;
             self.network.disconnect(id);
             let older = self.older.lock().unwrap().remove(&id);
             disk = older.map_or_else(|| self.find_disk(&disk), SimDisk::holding);
-            life += 1;
+            incarnation += 1;
             steps::pause(0..=DOWN_MS).await;
             if self.machine(id).is_none() {
                 return;
@@ -165,11 +165,14 @@ impl Cluster {
     fn start(
         self: &Arc<Self>,
         id: MemberId,
-        life: u64,
+        incarnation: u64,
         disk: &SimDisk,
         running: Option<oneshot::Sender<()>>,
     ) -> oneshot::Receiver<()> {
-        self.witness.saw(&Event::Started { member: id, life });
+        self.witness.record(&Event::Started {
+            member: id,
+            incarnation,
+        });
         let watched = disk.clone();
         let process = steps::begin(move || !watched.has_ended());
         let machine = Machine {
@@ -181,7 +184,7 @@ impl Cluster {
         let cluster = self.clone();
         steps::spawn_in(process, CONSENSUS, async move {
             let _alive = alive;
-            if let Err(why) = cluster.live(id, life, &machine, running).await
+            if let Err(why) = cluster.live(id, incarnation, &machine, running).await
                 && failures(&machine.disk) == 0
                 && !machine.disk.has_ended()
             {
@@ -195,13 +198,13 @@ impl Cluster {
     /// Returns the disk as the next process finds it: with all writes, or after a power cut.
     fn find_disk(&self, disk: &SimDisk) -> SimDisk {
         for _ in 0..failures(disk) {
-            self.witness.saw(&Event::Failed(Fault::DiskFailed));
+            self.witness.record(&Event::Failed(Fault::DiskFailed));
         }
         if steps::draw(|random| random.random()) {
-            self.witness.saw(&Event::Failed(Fault::Crashed));
+            self.witness.record(&Event::Failed(Fault::Crashed));
             return disk.end_process();
         }
-        self.witness.saw(&Event::Failed(Fault::PowerCut));
+        self.witness.record(&Event::Failed(Fault::PowerCut));
         disk.cut_power(|bound| steps::draw(|random| random.random_range(0..bound)))
     }
 
@@ -209,24 +212,24 @@ impl Cluster {
     async fn live(
         &self,
         id: MemberId,
-        life: u64,
+        incarnation: u64,
         machine: &Machine,
         running: Option<oneshot::Sender<()>>,
     ) -> Result<(), String> {
         let registers = Registers::new(id, self.witness.clone());
         let view = registers.view();
-        let transport = self.network.transport(id, life);
+        let transport = self.network.transport(id, incarnation);
         let mut config = config(id, &machine.disk);
         (*self.adjust.lock().unwrap())(&mut config);
         let started = Raft::start(config, registers, transport).await;
-        let raft = started.map_err(in_words)?;
+        let raft = started.map_err(format_start_error)?;
         let vote = raft.consensus().with_raft_state(|state| *state.vote_ref());
         let leader = vote.await.map_err(|error| error.to_string())?.leader_id;
-        self.witness.saw(&Event::Recalls {
+        self.witness.record(&Event::RecoveredVote {
             member: id,
             vote: (leader.term, leader.node_id),
         });
-        let up = Up {
+        let up = RunningMember {
             process: machine.process,
             raft: raft.clone(),
             view,
@@ -255,7 +258,7 @@ impl Cluster {
         let metrics = metrics.borrow_watched();
         let configured = &metrics.committed_membership_config;
         if let Some(at) = configured.log_id() {
-            self.witness.saw(&Event::Configured {
+            self.witness.record(&Event::Configured {
                 member: id,
                 index: at.index,
                 voters: configured.membership().get_joint_config(),
@@ -297,7 +300,7 @@ fn failures(disk: &SimDisk) -> u64 {
     faults.map(|fault| disk.fired(fault)).sum()
 }
 
-fn in_words(error: StartError) -> String {
+fn format_start_error(error: StartError) -> String {
     match error {
         StartError::Io { path, source } => format!("cannot use {}: {source}", path.display()),
         error => error.to_string(),

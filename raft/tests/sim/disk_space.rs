@@ -8,9 +8,9 @@ use tokio::time::sleep;
 
 use super::cluster::{Cluster, member};
 use super::registers::CLEAR;
-use super::scenes::{find, next_life, write, write_to};
+use super::scenes::{find, wait_for_restart, write, write_to};
 use super::steps;
-use super::witness::Witness;
+use super::witness::Observer;
 use crate::disk::{DiskPath, Fault, Open};
 use crate::{Config, MemberId};
 
@@ -33,15 +33,15 @@ fn never(config: &mut Config<DiskPath>) {
 }
 
 /// Runs `scene` on a cluster of `size` that member 1 leads.
-fn play<F>(
+fn simulate<F>(
     size: u64,
     configure: fn(&mut Config<DiskPath>),
     scene: impl FnOnce(Arc<Cluster>) -> F + 'static,
 ) where
     F: Future<Output = Result<(), String>> + 'static,
 {
-    let played = steps::run(1, async move {
-        let cluster = Cluster::new(Arc::new(Witness::new(None)), true);
+    let result = steps::run(1, async move {
+        let cluster = Cluster::new(Arc::new(Observer::new(None)), true);
         cluster.configure(configure);
         cluster.form(size).await?;
         let outcome = scene(cluster.clone()).await;
@@ -49,7 +49,7 @@ fn play<F>(
         cluster.network.close();
         outcome
     });
-    played.flatten().unwrap();
+    result.flatten().unwrap();
 }
 
 /// Returns the size of the files in one of a member's directories.
@@ -74,7 +74,7 @@ async fn fill(cluster: &Cluster, registers: Range<u64>, times: u64) -> Result<()
 
 #[test]
 fn log_is_bounded_by_bytes_on_every_member_also_while_one_is_away() {
-    play(3, by_bytes_only, |cluster| async move {
+    simulate(3, by_bytes_only, |cluster| async move {
         cluster.network.cut([(1, 3), (3, 1)]);
         fill(&cluster, 0..1, 2_000).await?;
         for id in [1, 2] {
@@ -93,7 +93,7 @@ fn log_is_bounded_by_bytes_on_every_member_also_while_one_is_away() {
 
 #[test]
 fn large_snapshot_is_replaced_once_the_state_has_shrunk() {
-    play(3, by_bytes_only, |cluster| async move {
+    simulate(3, by_bytes_only, |cluster| async move {
         fill(&cluster, 0..1_500, 1).await?;
         assert!(bytes(&cluster, 2, "snapshots") > 2 * SEGMENT);
         fill(&cluster, 0..1, 1).await?;
@@ -109,14 +109,14 @@ fn large_snapshot_is_replaced_once_the_state_has_shrunk() {
 
 #[test]
 fn oversized_log_is_compacted_after_a_restart_without_any_write() {
-    play(3, never, |cluster| async move {
+    simulate(3, never, |cluster| async move {
         fill(&cluster, 0..1, 1_000).await?;
         let before = find(&cluster, 2)?;
         assert_eq!(before.raft.status().snapshot, None);
         let last = before.raft.status().last_log;
         cluster.configure(by_bytes_only);
         steps::kill(before.process);
-        let again = next_life(&cluster, 2, before.process).await;
+        let again = wait_for_restart(&cluster, 2, before.process).await;
         sleep(SETTLE).await;
         let status = again.raft.status();
         assert_eq!((status.snapshot, status.last_log), (last, last));
@@ -127,7 +127,7 @@ fn oversized_log_is_compacted_after_a_restart_without_any_write() {
 
 #[test]
 fn low_space_empties_the_log_including_the_active_segment() {
-    play(3, never, |cluster| async move {
+    simulate(3, never, |cluster| async move {
         fill(&cluster, 0..1, 1_000).await?;
         for (id, up) in cluster.network.up() {
             assert!(bytes(&cluster, id, "log") > 8 * SEGMENT);
@@ -138,7 +138,7 @@ fn low_space_empties_the_log_including_the_active_segment() {
         }
         let before = find(&cluster, 2)?.process;
         steps::kill(before);
-        let again = next_life(&cluster, 2, before).await;
+        let again = wait_for_restart(&cluster, 2, before).await;
         let written = write(&find(&cluster, 1)?).await?;
         let reached = again.raft.wait_applied(written, SETTLE).await;
         reached.map_err(|error| error.to_string())
@@ -147,7 +147,7 @@ fn low_space_empties_the_log_including_the_active_segment() {
 
 #[test]
 fn snapshot_that_does_not_fit_waits_until_the_state_has_shrunk() {
-    play(1, by_bytes_only, |cluster| async move {
+    simulate(1, by_bytes_only, |cluster| async move {
         let leader = find(&cluster, 1)?;
         let disk = cluster.machine(1).unwrap().disk;
         disk.set_free_bytes(Some(1_000));
@@ -162,7 +162,7 @@ fn snapshot_that_does_not_fit_waits_until_the_state_has_shrunk() {
 
 #[test]
 fn failed_snapshot_is_retried_and_stops_nothing() {
-    play(1, never, |cluster| async move {
+    simulate(1, never, |cluster| async move {
         fill(&cluster, 0..5, 1).await?;
         let leader = find(&cluster, 1)?;
         let disk = cluster.machine(1).unwrap().disk;
@@ -178,7 +178,7 @@ fn failed_snapshot_is_retried_and_stops_nothing() {
 
 #[test]
 fn new_member_gets_time_for_the_snapshot_beyond_its_deadline() {
-    play(1, by_bytes_only, |cluster| async move {
+    simulate(1, by_bytes_only, |cluster| async move {
         fill(&cluster, 0..3_000, 1).await?;
         let leader = find(&cluster, 1)?;
         cluster.add(2).await;

@@ -6,7 +6,7 @@ use rand::RngExt as _;
 use tokio::time::Instant;
 
 use super::cluster::{Cluster, JOINING, member};
-use super::network::{Up, Weather};
+use super::network::{NetworkConditions, RunningMember};
 use super::steps::{self, CONSENSUS, FILES, LOG, WORLD, draw, pause};
 use super::witness::Event;
 use crate::MemberId;
@@ -16,8 +16,8 @@ use crate::disk;
 pub(super) enum Fault {
     Lost,
     Delayed,
-    Overtaken,
-    Doubled,
+    Reordered,
+    Duplicated,
     CutBothWays,
     CutOneWay,
     Crashed,
@@ -25,7 +25,7 @@ pub(super) enum Fault {
     AllCrashed,
     DiskSlow,
     DiskFailed,
-    StoodStill,
+    Paused,
     ClockStopped,
     Restarted,
     LeaderMoved,
@@ -38,8 +38,8 @@ impl Fault {
     pub(super) const ALL: [(Self, &str); 17] = [
         (Self::Lost, "messages lost"),
         (Self::Delayed, "messages delayed"),
-        (Self::Overtaken, "messages overtaken by later ones"),
-        (Self::Doubled, "messages doubled"),
+        (Self::Reordered, "messages overtaken by later ones"),
+        (Self::Duplicated, "messages doubled"),
         (Self::CutBothWays, "partitions"),
         (Self::CutOneWay, "partitions in one direction"),
         (Self::Crashed, "crashes that left all that was written"),
@@ -50,7 +50,7 @@ impl Fault {
         (Self::AllCrashed, "crashes of all members at once"),
         (Self::DiskSlow, "slow disks"),
         (Self::DiskFailed, "writes and syncs that failed"),
-        (Self::StoodStill, "paused processes"),
+        (Self::Paused, "paused processes"),
         (
             Self::ClockStopped,
             "suspended hosts, with their clocks stopped",
@@ -72,12 +72,12 @@ pub(super) async fn torment(cluster: &Arc<Cluster>, until: Instant) {
         match draw(|random| random.random_range(0..11)) {
             0 => cut_both_ways(cluster.clone()),
             1 => cut_one_way(cluster.clone(), id),
-            2 => storm(cluster.clone()),
+            2 => degrade_network(cluster.clone()),
             3 => cluster.crash(id, draw(|random| random.random_range(0..12))),
             4 => crash_all(cluster),
             5 => slow_disk(cluster, &up),
             6 => fail_disk(cluster, id),
-            7 => stand_still(cluster, &up),
+            7 => pause_process(cluster, &up),
             8 => restart(cluster, up),
             9 => move_leader(cluster, up),
             _ => steps::spawn_in(WORLD, CONSENSUS, change_members(cluster.clone(), up)),
@@ -86,9 +86,9 @@ pub(super) async fn torment(cluster: &Arc<Cluster>, until: Instant) {
 }
 
 /// Picks a running member. Half of the time it is restricted to leaders.
-fn choose(cluster: &Cluster) -> Option<(MemberId, Up)> {
+fn choose(cluster: &Cluster) -> Option<(MemberId, RunningMember)> {
     let mut up = cluster.network.up();
-    let leads = |(_, up): &(MemberId, Up)| up.raft.status().is_leader();
+    let leads = |(_, up): &(MemberId, RunningMember)| up.raft.status().is_leader();
     if draw(|random| random.random()) && up.iter().any(leads) {
         up.retain(leads);
     }
@@ -100,7 +100,7 @@ fn choose(cluster: &Cluster) -> Option<(MemberId, Up)> {
 }
 
 fn count(cluster: &Cluster, fault: Fault) {
-    cluster.witness.saw(&Event::Failed(fault));
+    cluster.witness.record(&Event::Failed(fault));
 }
 
 fn ids(cluster: &Cluster) -> Vec<MemberId> {
@@ -140,16 +140,16 @@ fn cut(cluster: Arc<Cluster>, ways: Vec<(MemberId, MemberId)>, fault: Fault) {
     });
 }
 
-fn storm(cluster: Arc<Cluster>) {
-    let weather = draw(|random| Weather {
+fn degrade_network(cluster: Arc<Cluster>) {
+    let conditions = draw(|random| NetworkConditions {
         slowest_ms: [10, 40, 200][random.random_range(0..3_usize)],
         lost_percent: random.random_range(0..25),
-        doubled_percent: random.random_range(0..25),
+        duplicated_percent: random.random_range(0..25),
     });
-    cluster.network.set_weather(weather);
+    cluster.network.set_conditions(conditions);
     steps::spawn_in(WORLD, CONSENSUS, async move {
         pause(100..=800).await;
-        cluster.network.set_weather(Weather::FAIR);
+        cluster.network.set_conditions(NetworkConditions::HEALTHY);
     });
 }
 
@@ -161,7 +161,7 @@ fn crash_all(cluster: &Cluster) {
 }
 
 /// Delays a member's disk I/O for a while.
-fn slow_disk(cluster: &Cluster, up: &Up) {
+fn slow_disk(cluster: &Cluster, up: &RunningMember) {
     count(cluster, Fault::DiskSlow);
     let process = up.process;
     steps::spawn_in(WORLD, CONSENSUS, async move {
@@ -194,14 +194,14 @@ fn fail_disk(cluster: &Cluster, id: MemberId) {
 }
 
 /// Pauses a process for a while. If its clock stops too, it cannot detect the pause.
-fn stand_still(cluster: &Cluster, up: &Up) {
+fn pause_process(cluster: &Cluster, up: &RunningMember) {
     let process = up.process;
-    let clock_goes_on = cluster.clocks_go_on;
+    let clock_keeps_running = cluster.clocks_run_while_paused;
     if !steps::hold(process, None, true) {
         return;
     }
-    let fault = if clock_goes_on {
-        Fault::StoodStill
+    let fault = if clock_keeps_running {
+        Fault::Paused
     } else {
         Fault::ClockStopped
     };
@@ -209,14 +209,14 @@ fn stand_still(cluster: &Cluster, up: &Up) {
     steps::spawn_in(WORLD, CONSENSUS, async move {
         let begin = Instant::now();
         pause(20..=1_200).await;
-        if !clock_goes_on {
-            steps::set_back(process, begin.elapsed());
+        if !clock_keeps_running {
+            steps::set_clock_back(process, begin.elapsed());
         }
         steps::hold(process, None, false);
     });
 }
 
-fn restart(cluster: &Cluster, up: Up) {
+fn restart(cluster: &Cluster, up: RunningMember) {
     count(cluster, Fault::Restarted);
     steps::spawn_in(up.process, CONSENSUS, async move {
         up.raft.leave_gracefully().await;
@@ -224,7 +224,7 @@ fn restart(cluster: &Cluster, up: Up) {
     });
 }
 
-fn move_leader(cluster: &Arc<Cluster>, up: Up) {
+fn move_leader(cluster: &Arc<Cluster>, up: RunningMember) {
     let cluster = cluster.clone();
     steps::spawn_in(up.process, CONSENSUS, async move {
         if up.raft.transfer_leader(None).await.is_ok() {
@@ -234,7 +234,7 @@ fn move_leader(cluster: &Arc<Cluster>, up: Up) {
 }
 
 /// Adds a member if there are at most three, and removes one otherwise.
-async fn change_members(cluster: Arc<Cluster>, up: Up) {
+async fn change_members(cluster: Arc<Cluster>, up: RunningMember) {
     let status = up.raft.status();
     if !status.is_leader() {
         return;

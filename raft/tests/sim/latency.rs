@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;
-use super::network::Up;
-use super::scenes::{find, next_life, write};
+use super::network::RunningMember;
+use super::scenes::{find, wait_for_restart, write};
 use super::steps::{self, pause};
-use super::witness::Witness;
+use super::witness::Observer;
 use crate::{MemberId, ProposeError, Timing};
 
 /// Round trips and flush times in milliseconds, each with the longest failover that is accepted.
@@ -27,20 +27,20 @@ const IDLE: Duration = Duration::from_secs(25);
 const JOINING: Duration = Duration::from_secs(60);
 
 /// Runs `scene` with each seed, on hosts that have the timing for a LAN.
-fn play<F>(what: &str, scene: impl Fn(Arc<Cluster>) -> F + Copy + 'static)
+fn simulate<F>(what: &str, scene: impl Fn(Arc<Cluster>) -> F + Copy + 'static)
 where
     F: Future<Output = Result<(), String>> + 'static,
 {
     for seed in 1..=SEEDS {
-        let played = steps::run(seed, async move {
-            let cluster = Cluster::new(Arc::new(Witness::new(None)), true);
+        let result = steps::run(seed, async move {
+            let cluster = Cluster::new(Arc::new(Observer::new(None)), true);
             cluster.configure(|config| config.timing = Timing::lan());
             let outcome = scene(cluster.clone()).await;
             // Break the reference cycle between the members and the network.
             cluster.network.close();
             outcome
         });
-        assert_eq!(played.flatten(), Ok(()), "{what}, seed {seed}");
+        assert_eq!(result.flatten(), Ok(()), "{what}, seed {seed}");
     }
 }
 
@@ -78,7 +78,7 @@ async fn time_to_write(cluster: &Cluster, members: &[MemberId]) -> Result<Durati
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(60) {
         let mut up = members.iter().filter_map(|id| cluster.network.find(*id));
-        let leader: Option<Up> = up.find(|up| up.raft.status().is_leader());
+        let leader: Option<RunningMember> = up.find(|up| up.raft.status().is_leader());
         if let Some(leader) = leader
             && write(&leader).await.is_ok()
         {
@@ -93,7 +93,7 @@ async fn time_to_write(cluster: &Cluster, members: &[MemberId]) -> Result<Durati
 fn distant_and_slow_members_form_a_group_keep_their_leader_and_fail_over() {
     for (round_trip, flush, longest) in CONDITIONS {
         let what = format!("round trip {round_trip} ms, flush {flush} ms");
-        play(&what, move |cluster| async move {
+        simulate(&what, move |cluster| async move {
             set_latency(&cluster, round_trip, flush);
             cluster.form_within(3, JOINING).await?;
             keeps_its_leader(&cluster).await?;
@@ -113,7 +113,7 @@ fn distant_and_slow_members_form_a_group_keep_their_leader_and_fail_over() {
 fn leader_survives_a_sudden_slowdown_and_the_timing_recovers() {
     for (round_trip, flush, _) in CONDITIONS {
         let what = format!("round trip {round_trip} ms, flush {flush} ms");
-        play(&what, move |cluster| async move {
+        simulate(&what, move |cluster| async move {
             cluster.form(3).await?;
             pause(5_000..=10_000).await;
             set_latency(&cluster, round_trip, flush);
@@ -132,7 +132,7 @@ fn leader_survives_a_sudden_slowdown_and_the_timing_recovers() {
 fn distant_and_slow_members_elect_a_leader_after_all_have_restarted() {
     for (round_trip, flush, _) in CONDITIONS {
         let what = format!("round trip {round_trip} ms, flush {flush} ms");
-        play(&what, move |cluster| async move {
+        simulate(&what, move |cluster| async move {
             cluster.form(3).await?;
             sleep(Duration::from_secs(2)).await;
             set_latency(&cluster, round_trip, flush);
@@ -141,7 +141,7 @@ fn distant_and_slow_members_elect_a_leader_after_all_have_restarted() {
                 steps::kill(up.process);
             }
             for (id, up) in before {
-                next_life(&cluster, id, up.process).await;
+                wait_for_restart(&cluster, id, up.process).await;
             }
             time_to_write(&cluster, &[1, 2, 3]).await?;
             let term = || find(&cluster, 1).map(|up| up.raft.status().term);
@@ -156,7 +156,7 @@ fn distant_and_slow_members_elect_a_leader_after_all_have_restarted() {
 
 #[test]
 fn distant_followers_of_the_last_release_keep_an_upgraded_leader() {
-    play("round trip 300 ms", |cluster| async move {
+    simulate("round trip 300 ms", |cluster| async move {
         cluster.network.set_outdated(2);
         cluster.network.set_outdated(3);
         set_latency(&cluster, 300, 0);
@@ -170,7 +170,7 @@ fn distant_followers_of_the_last_release_keep_an_upgraded_leader() {
 
 #[test]
 fn leader_with_longer_timing_serves_no_read_after_its_successor_has_written() {
-    play("a longer lease on the leader", |cluster| async move {
+    simulate("a longer lease on the leader", |cluster| async move {
         cluster.configure(|config| {
             let lease = Duration::from_secs(if config.id == 1 { 5 } else { 0 });
             config.timing = Timing::lan().with_lease_at_least(lease);
@@ -190,7 +190,7 @@ fn leader_with_longer_timing_serves_no_read_after_its_successor_has_written() {
 
 #[test]
 fn leader_that_receives_nothing_refuses_writes_and_lets_another_be_elected() {
-    play("a one-way partition", |cluster| async move {
+    simulate("a one-way partition", |cluster| async move {
         cluster.form(3).await?;
         sleep(Duration::from_secs(2)).await;
         cluster.network.cut([(2, 1), (3, 1)]);
@@ -209,7 +209,7 @@ fn leader_that_receives_nothing_refuses_writes_and_lets_another_be_elected() {
 
 #[test]
 fn slow_applying_and_slow_snapshots_cause_no_election() {
-    play("blocked state machines and files", |cluster| async move {
+    simulate("blocked state machines and files", |cluster| async move {
         cluster.form(3).await?;
         let leader = find(&cluster, 1)?;
         for lane in ["raft-machine", steps::FILES] {

@@ -29,19 +29,19 @@ mod scenes;
 pub(crate) mod steps;
 mod witness;
 
-use self::witness::Lines;
+use self::witness::TraceLines;
 
 #[test]
-fn clusters_keep_what_they_promised_and_heal() {
-    rounds::play(1_000);
+fn invariants_hold_under_faults_and_cluster_recovers() {
+    rounds::simulate(1_000);
 }
 
 #[test]
-fn a_seed_is_always_the_same_history() {
+fn simulation_is_deterministic_per_seed() {
     for seed in [1, 2, 3, 5, 8] {
         let told = || {
-            let lines = Lines::default();
-            let report = scenario::play(seed, Some(lines.clone())).unwrap();
+            let lines = TraceLines::default();
+            let report = scenario::simulate(seed, Some(lines.clone())).unwrap();
             let lines = lines.lock().unwrap().clone();
             (lines, report)
         };

@@ -16,32 +16,32 @@ use tokio::time::{sleep, timeout};
 use super::faults::Fault;
 use super::registers::View;
 use super::steps::{self, CONSENSUS, Process, WORLD};
-use super::witness::{Event, Witness};
+use super::witness::{Event, Observer};
 use crate::codec::{self, Request, RequestBody, Response};
 use crate::{CallKind, Member, MemberId, Raft, Transport, TransportError};
 
 /// A delay longer than this is counted as a fault.
-const USUAL_MS: u64 = 3;
+const NORMAL_DELAY_MS: u64 = 3;
 
 /// The network's delay, loss and duplication settings.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Weather {
+pub(super) struct NetworkConditions {
     pub(super) slowest_ms: u64,
     pub(super) lost_percent: u32,
-    pub(super) doubled_percent: u32,
+    pub(super) duplicated_percent: u32,
 }
 
-impl Weather {
-    pub(super) const FAIR: Self = Self {
-        slowest_ms: USUAL_MS,
+impl NetworkConditions {
+    pub(super) const HEALTHY: Self = Self {
+        slowest_ms: NORMAL_DELAY_MS,
         lost_percent: 0,
-        doubled_percent: 0,
+        duplicated_percent: 0,
     };
 }
 
 /// A running member.
 #[derive(Clone)]
-pub(super) struct Up {
+pub(super) struct RunningMember {
     pub(super) process: Process,
     pub(super) raft: Raft,
     pub(super) view: View,
@@ -49,18 +49,18 @@ pub(super) struct Up {
 
 pub(super) struct Network {
     state: Mutex<State>,
-    witness: Arc<Witness>,
+    witness: Arc<Observer>,
 }
 
 struct State {
-    weather: Weather,
+    conditions: NetworkConditions,
     /// The delay of every message, in addition to the weather's.
     latency: Duration,
     /// Members that refuse probes, as those of the last release do.
     outdated: BTreeSet<MemberId>,
     /// Blocked links, as (sender, receiver) pairs.
     cut: BTreeSet<(MemberId, MemberId)>,
-    up: BTreeMap<MemberId, Up>,
+    up: BTreeMap<MemberId, RunningMember>,
     /// Number of messages sent. `arrived` holds the highest message number delivered on each link.
     sent: u64,
     arrived: BTreeMap<(MemberId, MemberId), u64>,
@@ -69,16 +69,16 @@ struct State {
 /// One member's transport.
 struct Wire {
     from: MemberId,
-    life: u64,
+    incarnation: u64,
     network: Arc<Network>,
 }
 
 type Outcome = Result<Bytes, TransportError>;
 
 impl Network {
-    pub(super) fn new(witness: Arc<Witness>) -> Arc<Self> {
+    pub(super) fn new(witness: Arc<Observer>) -> Arc<Self> {
         let state = State {
-            weather: Weather::FAIR,
+            conditions: NetworkConditions::HEALTHY,
             latency: Duration::ZERO,
             outdated: BTreeSet::new(),
             cut: BTreeSet::new(),
@@ -93,17 +93,21 @@ impl Network {
     }
 
     /// Returns the transport for one incarnation of a member.
-    pub(super) fn transport(self: &Arc<Self>, from: MemberId, life: u64) -> Arc<dyn Transport> {
+    pub(super) fn transport(
+        self: &Arc<Self>,
+        from: MemberId,
+        incarnation: u64,
+    ) -> Arc<dyn Transport> {
         let network = self.clone();
         Arc::new(Wire {
             from,
-            life,
+            incarnation,
             network,
         })
     }
 
     /// Makes a member reachable.
-    pub(super) fn connect(&self, id: MemberId, up: Up) {
+    pub(super) fn connect(&self, id: MemberId, up: RunningMember) {
         self.state().up.insert(id, up);
     }
 
@@ -116,12 +120,12 @@ impl Network {
         self.state().up.clear();
     }
 
-    pub(super) fn find(&self, id: MemberId) -> Option<Up> {
+    pub(super) fn find(&self, id: MemberId) -> Option<RunningMember> {
         self.state().up.get(&id).cloned()
     }
 
     /// Returns the running members.
-    pub(super) fn up(&self) -> Vec<(MemberId, Up)> {
+    pub(super) fn up(&self) -> Vec<(MemberId, RunningMember)> {
         let state = self.state();
         state.up.iter().map(|(id, up)| (*id, up.clone())).collect()
     }
@@ -135,8 +139,8 @@ impl Network {
         self.state().cut.clear();
     }
 
-    pub(super) fn set_weather(&self, weather: Weather) {
-        self.state().weather = weather;
+    pub(super) fn set_conditions(&self, conditions: NetworkConditions) {
+        self.state().conditions = conditions;
     }
 
     pub(super) fn set_round_trip(&self, round_trip: Duration) {
@@ -159,17 +163,23 @@ impl Network {
 
     /// Sends a message between two members. `arrive` is called once for each copy that is
     /// delivered.
-    fn carry(self: &Arc<Self>, from: MemberId, to: MemberId, arrive: impl Fn() + Clone + 'static) {
-        let weather = self.state().weather;
+    fn transmit(
+        self: &Arc<Self>,
+        from: MemberId,
+        to: MemberId,
+        arrive: impl Fn() + Clone + 'static,
+    ) {
+        let conditions = self.state().conditions;
         let latency = self.state().latency;
-        let copies = 1 + u32::from(self.strikes(weather.doubled_percent, Fault::Doubled));
+        let copies =
+            1 + u32::from(self.injects_fault(conditions.duplicated_percent, Fault::Duplicated));
         for _ in 0..copies {
-            if self.strikes(weather.lost_percent, Fault::Lost) {
+            if self.injects_fault(conditions.lost_percent, Fault::Lost) {
                 continue;
             }
-            let delay_ms = steps::draw(|random| random.random_range(1..=weather.slowest_ms));
-            if delay_ms > USUAL_MS {
-                self.witness.saw(&Event::Failed(Fault::Delayed));
+            let delay_ms = steps::draw(|random| random.random_range(1..=conditions.slowest_ms));
+            if delay_ms > NORMAL_DELAY_MS {
+                self.witness.record(&Event::Failed(Fault::Delayed));
             }
             let number = {
                 let mut state = self.state();
@@ -180,35 +190,35 @@ impl Network {
             let arrive = arrive.clone();
             steps::spawn_in(WORLD, CONSENSUS, async move {
                 sleep(latency + Duration::from_millis(delay_ms)).await;
-                if network.lets_in(from, to, number) {
+                if network.should_deliver(from, to, number) {
                     arrive();
                 }
             });
         }
     }
 
-    fn strikes(&self, percent: u32, fault: Fault) -> bool {
-        let strikes = percent > 0 && steps::draw(|random| random.random_ratio(percent, 100));
-        if strikes {
-            self.witness.saw(&Event::Failed(fault));
+    fn injects_fault(&self, percent: u32, fault: Fault) -> bool {
+        let injects_fault = percent > 0 && steps::draw(|random| random.random_ratio(percent, 100));
+        if injects_fault {
+            self.witness.record(&Event::Failed(fault));
         }
-        strikes
+        injects_fault
     }
 
     /// Returns whether a message is delivered at the end of its delay, and counts reordering.
-    fn lets_in(&self, from: MemberId, to: MemberId, number: u64) -> bool {
-        let is_overtaken = {
+    fn should_deliver(&self, from: MemberId, to: MemberId, number: u64) -> bool {
+        let is_reordered = {
             let mut state = self.state();
             if state.cut.contains(&(from, to)) {
                 return false;
             }
             let last = state.arrived.entry((from, to)).or_default();
-            let is_overtaken = *last > number;
+            let is_reordered = *last > number;
             *last = number.max(*last);
-            is_overtaken
+            is_reordered
         };
-        if is_overtaken {
-            self.witness.saw(&Event::Failed(Fault::Overtaken));
+        if is_reordered {
+            self.witness.record(&Event::Failed(Fault::Reordered));
         }
         true
     }
@@ -222,8 +232,8 @@ impl Network {
         answered: Answered,
     ) {
         let Some(up) = self.find(to) else {
-            self.carry(to, from, move || {
-                answered.tell(Err(TransportError::Unreachable(
+            self.transmit(to, from, move || {
+                answered.respond(Err(TransportError::Unreachable(
                     "connection refused".into(),
                 )));
             });
@@ -241,12 +251,12 @@ impl Network {
             if kind == CallKind::Vote {
                 network.note_vote(to, &request, &answer);
             }
-            network.carry(to, from, move || answered.tell(Ok(answer.clone())));
+            network.transmit(to, from, move || answered.respond(Ok(answer.clone())));
         });
     }
 
     /// Reports the vote with which the sender of an append request claims leadership.
-    fn note_leader(&self, member: MemberId, life: u64, request: &[u8]) {
+    fn note_leader(&self, member: MemberId, incarnation: u64, request: &[u8]) {
         if let Ok(Request {
             ask: RequestBody::Append(append),
             ..
@@ -254,7 +264,11 @@ impl Network {
         {
             let leader = append.vote.leader_id;
             let vote = (leader.term, leader.node_id);
-            self.witness.saw(&Event::Leads { member, life, vote });
+            self.witness.record(&Event::Leads {
+                member,
+                incarnation,
+                vote,
+            });
         }
     }
 
@@ -273,7 +287,7 @@ impl Network {
         {
             let leader = answer.vote.leader_id;
             let vote = (leader.term, leader.node_id);
-            self.witness.saw(&Event::Voted { member, vote });
+            self.witness.record(&Event::Voted { member, vote });
         }
     }
 }
@@ -283,7 +297,7 @@ impl Network {
 struct Answered(Arc<Mutex<Option<oneshot::Sender<Outcome>>>>);
 
 impl Answered {
-    fn tell(&self, outcome: Outcome) {
+    fn respond(&self, outcome: Outcome) {
         let caller = self.0.lock().expect("lock poisoned").take();
         if let Some(caller) = caller {
             // The caller may have timed out.
@@ -303,15 +317,15 @@ impl Transport for Wire {
         let network = self.network.clone();
         let to = to.id;
         let from = self.from;
-        let life = self.life;
+        let incarnation = self.incarnation;
         async move {
             if network.is_outdated_probe(from, &request) {
                 return Err(TransportError::Unreachable("it sends no probes".into()));
             }
             if kind == CallKind::Heartbeat {
-                network.note_leader(from, life, &request);
+                network.note_leader(from, incarnation, &request);
             }
-            network.witness.saw(&Event::Sent {
+            network.witness.record(&Event::Sent {
                 from,
                 to,
                 kind,
@@ -320,7 +334,7 @@ impl Transport for Wire {
             let (caller, answer) = oneshot::channel();
             let answered = Answered(Arc::new(Mutex::new(Some(caller))));
             let carrier = network.clone();
-            network.carry(from, to, move || {
+            network.transmit(from, to, move || {
                 carrier.serve((from, to), kind, request.clone(), answered.clone());
             });
             let answer = async {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use super::witness::{Event, Witness};
+use super::witness::{Event, Observer};
 use crate::{Machine, MemberId};
 
 /// A member's published register values.
@@ -57,11 +57,11 @@ pub(super) struct Registers {
     member: MemberId,
     values: BTreeMap<u64, u64>,
     view: View,
-    witness: Arc<Witness>,
+    witness: Arc<Observer>,
 }
 
 impl Registers {
-    pub(super) fn new(member: MemberId, witness: Arc<Witness>) -> Self {
+    pub(super) fn new(member: MemberId, witness: Arc<Observer>) -> Self {
         Self {
             member,
             values: BTreeMap::new(),
@@ -86,7 +86,7 @@ impl Machine for Registers {
         } else if is_done {
             self.values.insert(change.register, change.to);
         }
-        self.witness.saw(&Event::Applied {
+        self.witness.record(&Event::Applied {
             member: self.member,
             index,
             entry: hash_of_entry(term, data),
@@ -97,7 +97,7 @@ impl Machine for Registers {
 
     fn published(&mut self, last_index: u64) {
         self.view.lock().unwrap().clone_from(&self.values);
-        self.witness.saw(&Event::Shows {
+        self.witness.record(&Event::Published {
             member: self.member,
             index: last_index,
             state: hash(&self.values),

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use super::faults::Fault;
 use super::scenario::{self, Report};
-use super::witness::Lines;
+use super::witness::TraceLines;
 
 /// Totals over all histories.
 #[derive(Default)]
@@ -28,17 +28,17 @@ struct Total {
     took: Duration,
     faults: BTreeMap<Fault, u64>,
     /// The lowest failing seed, and its failure.
-    wrong: Option<(u64, String)>,
+    first_failure: Option<(u64, String)>,
 }
 
 /// Runs `usual` histories, unless the environment overrides that. Panics if one fails, or if a kind
 /// of fault never occurs in a run of at least the usual size.
-pub(super) fn play(usual: u64) {
-    if let Some(seed) = said("SWARMR_TEST_SEED") {
-        return look_at(seed);
+pub(super) fn simulate(usual: u64) {
+    if let Some(seed) = env_number("SWARMR_TEST_SEED") {
+        return trace_seed(seed);
     }
-    let count = said("SWARMR_TEST_CLUSTERS").unwrap_or(usual);
-    let which: u64 = said("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
+    let count = env_number("SWARMR_TEST_CLUSTERS").unwrap_or(usual);
+    let which: u64 = env_number("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
     // Consecutive base seeds yield disjoint sets of histories.
     let first = which.wrapping_shl(24);
     let next = AtomicU64::new(0);
@@ -47,7 +47,7 @@ pub(super) fn play(usual: u64) {
     let work = || {
         loop {
             let number = next.fetch_add(1, Relaxed);
-            if number >= count || total.lock().unwrap().wrong.is_some() {
+            if number >= count || total.lock().unwrap().first_failure.is_some() {
                 return;
             }
             let seed = first.wrapping_add(number);
@@ -61,7 +61,7 @@ pub(super) fn play(usual: u64) {
         }
     });
     let total = total.into_inner().unwrap();
-    if let Some((seed, why)) = &total.wrong {
+    if let Some((seed, why)) = &total.first_failure {
         panic!("{why}\nto reproduce it:\n  {}", command(*seed));
     }
     // Write to stderr directly to bypass the test harness's output capture.
@@ -74,8 +74,8 @@ pub(super) fn play(usual: u64) {
 }
 
 /// Runs one history and prints each event.
-fn look_at(seed: u64) {
-    let lines = Lines::default();
+fn trace_seed(seed: u64) {
+    let lines = TraceLines::default();
     let outcome = attempt(seed, Some(lines.clone()));
     for line in lines.lock().unwrap().iter() {
         println!("{line}");
@@ -87,12 +87,13 @@ fn look_at(seed: u64) {
 }
 
 /// Runs one history, and treats a panic like an invariant violation.
-fn attempt(seed: u64, lines: Option<Lines>) -> Result<Report, String> {
-    let play = AssertUnwindSafe(|| scenario::play(seed, lines));
-    catch_unwind(play).unwrap_or_else(|panic| Err(format!("panicked: {}", words(&*panic))))
+fn attempt(seed: u64, lines: Option<TraceLines>) -> Result<Report, String> {
+    let simulate = AssertUnwindSafe(|| scenario::simulate(seed, lines));
+    catch_unwind(simulate)
+        .unwrap_or_else(|panic| Err(format!("panicked: {}", panic_message(&*panic))))
 }
 
-fn words(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied())
         .unwrap_or("without a word")
@@ -110,7 +111,7 @@ fn command(seed: u64) -> String {
 }
 
 /// Parses a number from an environment variable.
-pub(crate) fn said<T: FromStr>(variable: &str) -> Option<T> {
+pub(crate) fn env_number<T: FromStr>(variable: &str) -> Option<T> {
     let text = env::var(variable).ok()?;
     let number = text.parse().ok();
     assert!(
@@ -125,8 +126,12 @@ impl Total {
         let report = match outcome {
             Ok(report) => report,
             Err(why) => {
-                if self.wrong.as_ref().is_none_or(|(known, _)| *known > seed) {
-                    self.wrong = Some((seed, why));
+                if self
+                    .first_failure
+                    .as_ref()
+                    .is_none_or(|(known, _)| *known > seed)
+                {
+                    self.first_failure = Some((seed, why));
                 }
                 return;
             }

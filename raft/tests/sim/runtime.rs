@@ -111,7 +111,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        if !steps::are_taken() {
+        if !steps::is_simulating() {
             return JoinHandle::Task(tokio::spawn(future));
         }
         let (done, outcome) = oneshot::channel();
@@ -149,7 +149,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        let seed = if steps::are_taken() {
+        let seed = if steps::is_simulating() {
             steps::draw(|random| random.random())
         } else {
             rand::random()

@@ -9,19 +9,19 @@ use std::time::Duration;
 use rand::RngExt as _;
 use tokio::time::{Instant, timeout};
 
-use super::clients::{Client, Notes, REGISTERS};
+use super::clients::{Client, REGISTERS, RegisterHistories};
 use super::cluster::Cluster;
 use super::faults::{self, Fault};
-use super::network::Weather;
+use super::network::NetworkConditions;
 use super::registers::Change;
 use super::steps::{self, WORLD, draw, pause};
-use super::witness::{Event, Lines, Witness};
+use super::witness::{Event, Observer, TraceLines};
 
 /// Duration of the fault injection phase.
-const TORMENT: Duration = Duration::from_secs(4);
+const FAULT_PHASE: Duration = Duration::from_secs(4);
 
 /// Deadline for recovery after the faults stop.
-const HEALING: Duration = Duration::from_secs(60);
+const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
 
 const CLIENTS: u64 = 3;
 
@@ -37,13 +37,13 @@ pub(super) struct Report {
 }
 
 /// Runs the history for `seed`. An error describes the failure.
-pub(super) fn play(seed: u64, lines: Option<Lines>) -> Result<Report, String> {
-    steps::run(seed, unfold(lines)).flatten()
+pub(super) fn simulate(seed: u64, lines: Option<TraceLines>) -> Result<Report, String> {
+    steps::run(seed, run_history(lines)).flatten()
 }
 
-async fn unfold(lines: Option<Lines>) -> Result<Report, String> {
+async fn run_history(lines: Option<TraceLines>) -> Result<Report, String> {
     let began = Instant::now();
-    let witness = Arc::new(Witness::new(lines));
+    let witness = Arc::new(Observer::new(lines));
     let cluster = Cluster::new(witness.clone(), draw(|random| random.random_ratio(3, 4)));
     let size = if draw(|random| random.random_ratio(1, 4)) {
         5
@@ -60,23 +60,23 @@ async fn unfold(lines: Option<Lines>) -> Result<Report, String> {
             .set_round_trip(Duration::from_millis(round_trip));
         steps::set_flush_time(Duration::from_millis(flush));
     }
-    let notes = Notes::default();
-    let until = Instant::now() + TORMENT;
+    let histories = RegisterHistories::default();
+    let until = Instant::now() + FAULT_PHASE;
     let clients = (1..=CLIENTS).map(|number| {
-        let client = Client::new(number, cluster.clone(), notes.clone());
+        let client = Client::new(number, cluster.clone(), histories.clone());
         steps::within(WORLD, client.work(until))
     });
     let clients: Vec<_> = clients.collect();
     faults::torment(&cluster, until).await;
     cluster.network.heal();
-    cluster.network.set_weather(Weather::FAIR);
+    cluster.network.set_conditions(NetworkConditions::HEALTHY);
     heal(&cluster).await?;
     for client in clients {
         client.await;
     }
-    let notes = mem::take(&mut *notes.lock().unwrap());
-    for (register, history) in &notes {
-        witness.saw(&Event::Used {
+    let histories = mem::take(&mut *histories.lock().unwrap());
+    for (register, history) in &histories {
+        witness.record(&Event::RegisterHistory {
             register: *register,
             history,
         });
@@ -85,7 +85,7 @@ async fn unfold(lines: Option<Lines>) -> Result<Report, String> {
     cluster.network.close();
     Ok(Report {
         took: began.elapsed(),
-        operations: notes.values().map(|history| history.len() as u64).sum(),
+        operations: histories.values().map(|history| history.len() as u64).sum(),
         faults: witness.faults(),
         trace: steps::trace(),
     })
@@ -93,7 +93,7 @@ async fn unfold(lines: Option<Lines>) -> Result<Report, String> {
 
 /// Waits until the cluster has recovered.
 async fn heal(cluster: &Cluster) -> Result<(), String> {
-    let give_up = Instant::now() + HEALING;
+    let give_up = Instant::now() + RECOVERY_DEADLINE;
     loop {
         let Err(why) = settle(cluster).await else {
             return Ok(());
@@ -102,7 +102,7 @@ async fn heal(cluster: &Cluster) -> Result<(), String> {
             let up = cluster.network.up();
             let statuses: Vec<_> = up.iter().map(|(_, up)| up.raft.status()).collect();
             return Err(format!(
-                "{HEALING:?} after the last fault {why}: {statuses:#?}"
+                "{RECOVERY_DEADLINE:?} after the last fault {why}: {statuses:#?}"
             ));
         }
         pause(50..=100).await;

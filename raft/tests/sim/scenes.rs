@@ -11,38 +11,38 @@ use openraft::raft::VoteRequest;
 use tokio::time::{Instant, timeout};
 
 use super::cluster::{Cluster, TIMING};
-use super::network::Up;
+use super::network::RunningMember;
 use super::registers::Change;
 use super::steps::{self, Process, pause};
-use super::witness::Witness;
+use super::witness::Observer;
 use crate::codec::{self, Request, RequestBody, Response};
 use crate::types::{LogId, Vote, log_id};
 use crate::{MemberId, MembershipError};
 
 /// Runs `scene` on a cluster of three that member 1 leads.
-fn play<F>(scene: impl FnOnce(Arc<Cluster>) -> F + 'static)
+fn simulate<F>(scene: impl FnOnce(Arc<Cluster>) -> F + 'static)
 where
     F: Future<Output = Result<(), String>> + 'static,
 {
-    let played = steps::run(1, async move {
-        let cluster = Cluster::new(Arc::new(Witness::new(None)), false);
+    let result = steps::run(1, async move {
+        let cluster = Cluster::new(Arc::new(Observer::new(None)), false);
         cluster.form(3).await?;
         let outcome = scene(cluster.clone()).await;
         // Break the reference cycle between the members and the network.
         cluster.network.close();
         outcome
     });
-    played.flatten().unwrap();
+    result.flatten().unwrap();
 }
 
-pub(super) fn find(cluster: &Cluster, id: MemberId) -> Result<Up, String> {
+pub(super) fn find(cluster: &Cluster, id: MemberId) -> Result<RunningMember, String> {
     let up = cluster.network.find(id);
     up.ok_or_else(|| format!("member {id} is down"))
 }
 
 #[test]
-fn a_leader_whose_clock_stood_still_confirms_no_read() {
-    play(|cluster| async move {
+fn leader_with_a_stopped_clock_confirms_no_read() {
+    simulate(|cluster| async move {
         let old = find(&cluster, 1)?;
         // Isolate the old leader, so that it cannot learn of its successor.
         cluster.network.cut([(1, 2), (2, 1), (1, 3), (3, 1)]);
@@ -52,7 +52,7 @@ fn a_leader_whose_clock_stood_still_confirms_no_read() {
         while !leads(2) && !leads(3) {
             pause(1..=10).await;
         }
-        steps::set_back(old.process, began.elapsed());
+        steps::set_clock_back(old.process, began.elapsed());
         steps::hold(old.process, None, false);
         let raft = old.raft.clone();
         let read = async move { raft.read_barrier_confirmed().await };
@@ -64,8 +64,8 @@ fn a_leader_whose_clock_stood_still_confirms_no_read() {
 }
 
 #[test]
-fn a_follower_reads_nothing_before_its_machine_is_there() {
-    play(|cluster| async move {
+fn follower_read_waits_for_its_state_machine() {
+    simulate(|cluster| async move {
         let leader = find(&cluster, 1)?;
         let follower = find(&cluster, 2)?;
         let machine = Some("raft-machine");
@@ -87,12 +87,12 @@ fn a_follower_reads_nothing_before_its_machine_is_there() {
 
 #[test]
 fn restarted_member_does_not_vote_while_a_lease_may_be_active() {
-    play(|cluster| async move {
+    simulate(|cluster| async move {
         let before = find(&cluster, 2)?.process;
         // Member 2 receives nothing more from the leader.
         cluster.network.cut([(1, 2)]);
         cluster.crash(2, 0);
-        let again = next_life(&cluster, 2, before).await;
+        let again = wait_for_restart(&cluster, 2, before).await;
         let began = Instant::now();
         let all = Some(log_id(99, 3, 999));
         while began.elapsed() < TIMING.read_lease() {
@@ -110,11 +110,11 @@ fn restarted_member_does_not_vote_while_a_lease_may_be_active() {
 }
 
 #[test]
-fn a_member_whose_disk_went_back_has_soon_what_it_lost_and_the_leader_leads_on() {
-    play(|cluster| async move {
+fn member_with_a_rolled_back_disk_catches_up_without_an_election() {
+    simulate(|cluster| async move {
         let leader = find(&cluster, 1)?;
         let (before, written) = lose_writes(&cluster, &leader).await?;
-        let again = next_life(&cluster, 2, before).await;
+        let again = wait_for_restart(&cluster, 2, before).await;
         let reached = again.raft.wait_applied(written, Duration::from_secs(5));
         reached.await.map_err(|error| error.to_string())?;
         match leader.raft.status() {
@@ -126,12 +126,12 @@ fn a_member_whose_disk_went_back_has_soon_what_it_lost_and_the_leader_leads_on()
 
 #[test]
 fn member_with_a_rolled_back_disk_elects_no_leader_missing_its_entries() {
-    play(|cluster| async move {
+    simulate(|cluster| async move {
         let leader = find(&cluster, 1)?;
         let (before, _) = lose_writes(&cluster, &leader).await?;
         // Member 2 receives from the leader, but cannot report that entries are missing.
         cluster.network.cut([(2, 1)]);
-        let again = next_life(&cluster, 2, before).await;
+        let again = wait_for_restart(&cluster, 2, before).await;
         while again.raft.last_contact().is_none() {
             pause(1..=2).await;
         }
@@ -153,8 +153,8 @@ fn member_with_a_rolled_back_disk_elects_no_leader_missing_its_entries() {
 }
 
 #[test]
-fn a_member_whose_snapshot_was_lost_on_the_way_has_soon_another() {
-    play(|cluster| async move {
+fn snapshot_lost_in_transit_is_resent() {
+    simulate(|cluster| async move {
         let leader = find(&cluster, 1)?;
         let follower = find(&cluster, 2)?;
         cluster.network.cut([(1, 2)]);
@@ -172,7 +172,7 @@ fn a_member_whose_snapshot_was_lost_on_the_way_has_soon_another() {
 
 #[test]
 fn a_leader_that_finished_its_own_removal_changes_nothing_more() {
-    play(|cluster| async move {
+    simulate(|cluster| async move {
         let previous = find(&cluster, 1)?;
         let leader = find(&cluster, 3)?;
         cluster.network.cut([(1, 2), (1, 3)]);
@@ -214,7 +214,7 @@ fn a_leader_that_finished_its_own_removal_changes_nothing_more() {
 
 #[test]
 fn proposals_wait_for_the_batch_before_them_but_not_for_long() {
-    play(|cluster| async move {
+    simulate(|cluster| async move {
         let leader = find(&cluster, 1)?;
         let before = write(&leader).await?;
         let metrics = leader.raft.consensus().data_metrics();
@@ -237,7 +237,7 @@ fn proposals_wait_for_the_batch_before_them_but_not_for_long() {
 
 /// Writes through the leader, then rolls member 2's disk back to before the writes. Returns member
 /// 2's old process and the last index written.
-async fn lose_writes(cluster: &Cluster, leader: &Up) -> Result<(Process, u64), String> {
+async fn lose_writes(cluster: &Cluster, leader: &RunningMember) -> Result<(Process, u64), String> {
     let up = find(cluster, 2)?;
     let machine = cluster.machine(2).ok_or("member 2 has no machine")?;
     let older = machine.disk.volume();
@@ -253,16 +253,16 @@ async fn lose_writes(cluster: &Cluster, leader: &Up) -> Result<(Process, u64), S
     while !has_all() {
         pause(1..=2).await;
     }
-    cluster.put_back(2, older);
+    cluster.roll_back_disk(2, older);
     Ok((up.process, written))
 }
 
 /// Writes an entry and returns its index.
-pub(super) async fn write(leader: &Up) -> Result<u64, String> {
+pub(super) async fn write(leader: &RunningMember) -> Result<u64, String> {
     write_to(leader, 0).await
 }
 
-pub(super) async fn write_to(leader: &Up, register: u64) -> Result<u64, String> {
+pub(super) async fn write_to(leader: &RunningMember, register: u64) -> Result<u64, String> {
     let change = Change {
         register,
         from: None,
@@ -277,7 +277,11 @@ pub(super) async fn write_to(leader: &Up, register: u64) -> Result<u64, String> 
 }
 
 /// Waits until a member has restarted in a new process.
-pub(super) async fn next_life(cluster: &Cluster, id: MemberId, before: Process) -> Up {
+pub(super) async fn wait_for_restart(
+    cluster: &Cluster,
+    id: MemberId,
+    before: Process,
+) -> RunningMember {
     loop {
         match find(cluster, id) {
             Ok(up) if up.process != before => return up,
@@ -287,7 +291,7 @@ pub(super) async fn next_life(cluster: &Cluster, id: MemberId, before: Process) 
 }
 
 /// Returns whether member 2 grants a pre-vote to member 3 with a log that ends at `last`.
-async fn would_vote(up: &Up, last: Option<LogId>) -> Result<bool, String> {
+async fn would_vote(up: &RunningMember, last: Option<LogId>) -> Result<bool, String> {
     let vote = Vote::new(99, 3);
     let request = codec::encode(&Request {
         to: 2,

@@ -18,13 +18,13 @@ pub(super) type Ballot = (u64, MemberId);
 #[allow(dead_code, reason = "some fields are read only by Debug")]
 #[derive(Debug)]
 pub(super) enum Event<'a> {
-    /// A member's process starts. `life` counts its incarnations from 1.
+    /// A member's process starts. `incarnation` counts its incarnations from 1.
     Started {
         member: MemberId,
-        life: u64,
+        incarnation: u64,
     },
     /// The vote that a member recovered at startup.
-    Recalls {
+    RecoveredVote {
         member: MemberId,
         vote: Ballot,
     },
@@ -35,7 +35,7 @@ pub(super) enum Event<'a> {
     },
     Leads {
         member: MemberId,
-        life: u64,
+        incarnation: u64,
         vote: Ballot,
     },
     /// A configuration was committed. It has two sets of voters during a membership change.
@@ -52,7 +52,7 @@ pub(super) enum Event<'a> {
         state: u64,
     },
     /// The state machine published its state, after a batch of entries or a snapshot.
-    Shows {
+    Published {
         member: MemberId,
         index: u64,
         state: u64,
@@ -63,7 +63,7 @@ pub(super) enum Event<'a> {
         entry: u64,
     },
     /// The complete client history of one register, reported at the end.
-    Used {
+    RegisterHistory {
         register: u64,
         history: &'a [Operation],
     },
@@ -77,21 +77,21 @@ pub(super) enum Event<'a> {
 }
 
 /// A text trace of all events.
-pub(super) type Lines = Arc<Mutex<Vec<String>>>;
+pub(super) type TraceLines = Arc<Mutex<Vec<String>>>;
 
-pub(super) struct Witness(Mutex<Seen>);
+pub(super) struct Observer(Mutex<ObserverState>);
 
-struct Seen {
+struct ObserverState {
     began: Instant,
     invariants: Vec<Box<dyn Invariant>>,
     faults: BTreeMap<Fault, u64>,
     /// Set if a trace was requested.
-    lines: Option<Lines>,
+    lines: Option<TraceLines>,
 }
 
-impl Witness {
-    pub(super) fn new(lines: Option<Lines>) -> Self {
-        Self(Mutex::new(Seen {
+impl Observer {
+    pub(super) fn new(lines: Option<TraceLines>) -> Self {
+        Self(Mutex::new(ObserverState {
             began: Instant::now(),
             invariants: invariants::all(),
             faults: BTreeMap::new(),
@@ -100,9 +100,9 @@ impl Witness {
     }
 
     /// Records an event. An invariant violation ends the simulation.
-    pub(super) fn saw(&self, event: &Event<'_>) {
+    pub(super) fn record(&self, event: &Event<'_>) {
         let mut seen = self.lock();
-        let Seen {
+        let ObserverState {
             began,
             invariants,
             faults,
@@ -116,7 +116,7 @@ impl Witness {
             *faults.entry(*fault).or_default() += 1;
         }
         for invariant in invariants {
-            if let Err(why) = invariant.see(event) {
+            if let Err(why) = invariant.observe(event) {
                 steps::fail(why);
             }
         }
@@ -127,7 +127,7 @@ impl Witness {
         self.lock().faults.clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Seen> {
+    fn lock(&self) -> MutexGuard<'_, ObserverState> {
         self.0.lock().expect("lock poisoned")
     }
 }

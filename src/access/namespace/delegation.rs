@@ -11,9 +11,9 @@ pub fn delegate(
     (own_role, own_namespaces): (ClientRole, Option<&NamespaceRoles>),
     (role, mut namespaces): (Option<ClientRole>, NamespaceRoles),
 ) -> Result<(ClientRole, NamespaceRoles), Denied> {
-    let higher = |needs, place: &str| Denied {
+    let higher = |needs, scope: &str| Denied {
         needs,
-        why: format!("a sign-in link cannot grant a higher role than your own{place}"),
+        why: format!("a sign-in link cannot grant a higher role than your own{scope}"),
     };
     for (name, &needs) in &namespaces.0 {
         if own_namespaces.map_or(Some(own_role), |it| it.role_in(name)) < Some(needs) {

@@ -82,7 +82,7 @@ impl<'a> References<'a> {
     /// Checks the labels of an object that refers to nothing else.
     pub(crate) fn labels(self, labels: &Labels) -> Result<(), Denied> {
         let verdict = self.stack(labels);
-        verdict.map_err(|why| Denied::unless_admin(why).about("Labels"))
+        verdict.map_err(|reason| Denied::unless_admin(reason).about("Labels"))
     }
 
     fn contains(self, name: &str) -> bool {

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manager_is_who_is_one_by_the_newest_word() {
+    fn manager_rank_follows_the_newest_known_role() {
         let rank = |as_of, told| {
             let role = Role::Manager;
             let known = Known {
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn no_word_makes_more_of_a_node_than_its_certificate_and_none_keeps_a_removed_one() {
+    fn rank_never_exceeds_the_certificate_or_survives_removal() {
         for told in [None, told(true), told(false)] {
             for as_of in [None, Some(KNOWN_AS_OF - 1), Some(KNOWN_AS_OF + 1)] {
                 for (role, is_removed, votes) in [
@@ -169,13 +169,13 @@ mod tests {
                         is_removed,
                         votes,
                     };
-                    let wanted = if is_removed && !votes {
+                    let expected = if is_removed && !votes {
                         Rank::Stranger
                     } else {
                         Rank::Member
                     };
                     let rank = Rank::of(Certified { role, as_of }, known);
-                    assert_eq!(rank, wanted, "{role:?} {as_of:?} {known:?}");
+                    assert_eq!(rank, expected, "{role:?} {as_of:?} {known:?}");
                 }
             }
         }

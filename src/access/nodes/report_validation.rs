@@ -50,9 +50,9 @@ fn keep_own_containers(detail: &mut TaskDetail, spec: Option<&ServiceSpec>) {
     let inheriting = own.into_iter().flat_map(|own| &own.init_containers);
     unreported.extend(inheriting.map(|it| (it.name.as_str(), ContainerRole::Init)));
     detail.containers.retain(|container| {
-        let wanted = (container.name.as_str(), container.role);
-        let place = unreported.iter().position(|it| *it == wanted);
-        place.map(|place| unreported.swap_remove(place)).is_some()
+        let expected = (container.name.as_str(), container.role);
+        let index = unreported.iter().position(|it| *it == expected);
+        index.map(|index| unreported.swap_remove(index)).is_some()
     });
 }
 
@@ -147,7 +147,7 @@ mod tests {
         })
     }
 
-    fn described(digits: &[u64]) -> NodeDescription {
+    fn description_with_keys(digits: &[u64]) -> NodeDescription {
         NodeDescription {
             tunnel: keys(digits),
             ..NodeDescription::default()
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_speaks_of_its_own_tasks_and_not_for_long() {
+    fn reports_are_limited_to_own_tasks_and_truncated() {
         let long = "é".repeat(REPORT_TEXT_BYTES_MAX);
         let reported = vec![
             report(2, 2, "first"),
@@ -278,10 +278,10 @@ mod tests {
     }
 
     #[test]
-    fn a_node_has_no_tunnel_key_of_another() {
+    fn node_cannot_claim_another_nodes_tunnel_key() {
         let mut state = state();
         let taken = |state: &State, number, reported: &[u64]| {
-            let description = own_description(state, node(number), described(reported));
+            let description = own_description(state, node(number), description_with_keys(reported));
             description.unwrap().tunnel
         };
         assert_eq!(taken(&state, 2, &[7, 3, 2]), keys(&[7, 2]));
@@ -297,7 +297,7 @@ mod tests {
         let hostname = "h".repeat(DESCRIPTION_BYTES_MAX);
         let long = NodeDescription {
             hostname: hostname.clone(),
-            ..described(&[2])
+            ..description_with_keys(&[2])
         };
         assert_eq!(own_description(&state(), node(2), long), None);
         assert_eq!(own_address(hostname), None);

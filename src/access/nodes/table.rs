@@ -333,19 +333,19 @@ mod tests {
 
     #[test]
     fn each_rank_may_request_only_what_it_needs() {
-        let mut may: Vec<Request> = Vec::new();
+        let mut allowed: Vec<Request> = Vec::new();
         for (rank, gains) in GAINS {
-            may.extend(gains);
+            allowed.extend(gains);
             for rule in TABLE {
                 let request = rule.request;
                 assert_eq!(request.rule(), *rule);
                 let permitted = request.permit(NODE, rank).is_ok();
-                assert_eq!(permitted, may.contains(&request), "{request:?}: {rank}");
+                assert_eq!(permitted, allowed.contains(&request), "{request:?}: {rank}");
                 let opens = rank >= least(rule.protocol);
                 assert!(opens || !permitted, "{request:?} cannot be reached: {rank}");
             }
         }
-        assert_eq!(may.len(), TABLE.len());
+        assert_eq!(allowed.len(), TABLE.len());
     }
 
     #[test]

@@ -123,7 +123,7 @@ fn parse(document: &Document) -> RbacObject {
 impl Rbac {
     pub fn new(state: &State) -> Self {
         let mut rbac = Self {
-            written: RESOURCES.map(|it| state.documents_written(it)),
+            last_writes: RESOURCES.map(|it| state.documents_written(it)),
             roles: BTreeMap::new(),
             users: BTreeMap::new(),
             groups: BTreeMap::new(),

@@ -150,7 +150,7 @@ impl Rbac {
                      create role bindings {}",
                     subject.kind,
                     subject.name,
-                    place(namespace)
+                    scope_text(namespace)
                 ));
             }
         }
@@ -214,10 +214,10 @@ fn describe(right: &Attributes<'_>) -> String {
         text.push(separator);
         text.push_str(part);
     }
-    format!("{text} {}", place(right.namespace))
+    format!("{text} {}", scope_text(right.namespace))
 }
 
-fn place(namespace: &str) -> String {
+fn scope_text(namespace: &str) -> String {
     match namespace {
         "" => "in the whole cluster".to_owned(),
         _ => format!("in namespace {namespace}"),

@@ -69,7 +69,7 @@ impl Attributes<'_> {
 #[derive(Debug)]
 pub struct Rbac {
     /// The last write of each of [`RESOURCES`].
-    written: [u64; 4],
+    last_writes: [u64; 4],
     /// The rules of each role, by namespace and name. The namespace of a ClusterRole is empty.
     roles: BTreeMap<(String, String), Arc<[PolicyRule]>>,
     /// By the name of the user or group that is bound.
@@ -88,7 +88,7 @@ enum Rights<'a> {
 impl Rbac {
     /// Returns whether `state` has the roles and bindings that this was built from.
     pub fn is_current(&self, state: &State) -> bool {
-        self.written == RESOURCES.map(|it| state.documents_written(it))
+        self.last_writes == RESOURCES.map(|it| state.documents_written(it))
     }
 
     pub fn allows(&self, subject: &Subject, request: &Attributes<'_>) -> bool {

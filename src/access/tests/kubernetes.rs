@@ -255,7 +255,7 @@ fn accounts_have_the_rights_of_their_bindings() {
 }
 
 #[test]
-fn bindings_give_people_nothing() {
+fn bindings_grant_no_rights_to_users() {
     let mut cluster = Cluster::with_kubernetes();
     let mut all = binding("", ("ClusterRole", "cluster-admin"));
     all["subjects"] =
@@ -420,7 +420,7 @@ fn a_workload_with_a_stronger_account_is_reserved_with_all_that_it_uses() {
 }
 
 #[test]
-fn a_write_fails_if_the_rights_that_it_rests_on_have_changed() {
+fn write_fails_if_rights_changed_after_authorization() {
     let deploy = |written: Value| {
         let cluster = Cluster::with_kubernetes();
         let op = cluster.deploy(workload("team", json!({}), false));

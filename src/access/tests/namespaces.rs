@@ -109,7 +109,7 @@ fn a_role_holds_only_in_its_namespace() {
 }
 
 #[test]
-fn the_cluster_itself_is_out_of_reach() {
+fn namespace_roles_cannot_access_cluster_resources() {
     let cluster = cluster();
     let node = cluster.0.node(MANAGER).unwrap();
     let ingress = json!({"Name": "team_in", "Ingress": true});
@@ -247,7 +247,7 @@ fn viewers_simulate_changes_only_in_their_namespaces() {
 }
 
 #[test]
-fn what_an_admin_connected_across_namespaces_is_reserved() {
+fn cross_namespace_references_require_admin() {
     let mut cluster = cluster();
     cluster.apply(create(WEB, mounting("team_web", "other_data")));
     let remove = Op::RemoveService { id: WEB };
@@ -281,7 +281,7 @@ fn links_grant_no_more_than_their_issuer_has() {
     use ClientRole::{Admin, Operator, Viewer};
     let own = team();
     let none = json!({});
-    let link = |role, asked: &Value| delegate((Operator, Some(&own)), (role, roles(asked)));
+    let link = |role, requested: &Value| delegate((Operator, Some(&own)), (role, roles(requested)));
     assert_eq!(link(None, &none), Ok((Operator, team())));
     let viewers = roles(&json!({"team": "viewer", "lab": "viewer"}));
     assert_eq!(link(Some(Viewer), &none), Ok((Viewer, viewers)));
@@ -298,7 +298,7 @@ fn links_grant_no_more_than_their_issuer_has() {
 }
 
 #[test]
-fn texts_lose_the_names_of_other_namespaces() {
+fn messages_redact_names_from_other_namespaces() {
     let mut cluster = cluster();
     cluster.apply(create(WEB, named("port", json!({}))));
     cluster.apply(network(51, "edge"));

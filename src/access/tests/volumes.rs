@@ -90,8 +90,8 @@ fn driver_options_determine_whether_a_volume_exposes_the_host() {
         (json!({"type": "tmpfs", "device": "tmpfs"}), false),
         (json!({"size": "1g"}), false),
     ] {
-        let shown = json!({"Name": "data", "Driver": "local", "Options": options});
-        let on_engine = Cluster::new().policy().engine_volume(&shown);
+        let inspected = json!({"Name": "data", "Driver": "local", "Options": options});
+        let on_engine = Cluster::new().policy().engine_volume(&inspected);
         assert_eq!(on_engine.is_err(), is_exposed, "{options}");
         // No node has the volume yet, but an admin's service will create it.
         let mount = json!({"Source": "data", "Target": "/data",
@@ -124,7 +124,7 @@ fn only_admins_change_the_volumes_of_a_privileged_service() {
 }
 
 #[test]
-fn a_move_takes_no_volume_of_a_privileged_service_along() {
+fn volume_move_cannot_include_a_privileged_services_volume() {
     let mounts = ["data", "logs"].map(|it| json!({"Source": it, "Target": format!("/{it}")}));
     let mut cluster = Cluster::with(&[web(json!({"Mounts": mounts}), false)]);
     cluster.report_volumes(&[("data", None), ("logs", None)]);

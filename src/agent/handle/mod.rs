@@ -124,7 +124,7 @@ impl Agent {
         if assignment.node != self.node || assignment.cluster != self.cluster {
             return AssignOutcome::NotOurs;
         }
-        let mut taken = AssignOutcome::Stale;
+        let mut outcome = AssignOutcome::Stale;
         self.assignment.send_if_modified(|known| {
             // Pass on the volume transfers for an equal version too. After a restart, the leader
             // may resend the persisted assignment, which confirms that its transfers are still
@@ -142,11 +142,11 @@ impl Agent {
                 .is_none_or(|known| known.stamp < assignment.stamp);
             if newer {
                 *known = Some(Arc::new(restrict_to_host(assignment, self.ipv6)));
-                taken = AssignOutcome::Newest;
+                outcome = AssignOutcome::Newest;
             }
             newer
         });
-        taken
+        outcome
     }
 
     /// Returns the current assignment.
@@ -163,22 +163,22 @@ impl Agent {
     /// network tables are next written.
     pub fn hear(&self, gossip: GossipHealth) {
         self.gossip.send_if_modified(|known| {
-            let news = **known != gossip;
-            if news {
+            let is_changed = **known != gossip;
+            if is_changed {
                 *known = Arc::new(gossip);
             }
-            news
+            is_changed
         });
     }
 
     /// Updates the path MTUs to other nodes, to which the networks are then adjusted.
     pub fn set_paths(&self, paths: Paths) {
         self.paths.send_if_modified(|known| {
-            let news = **known != paths;
-            if news {
+            let is_changed = **known != paths;
+            if is_changed {
                 *known = Arc::new(paths);
             }
-            news
+            is_changed
         });
     }
 
@@ -243,8 +243,8 @@ impl Agent {
 
     /// Checks this node's networks for drift, and repairs it if `mend` is set. A repair takes at
     /// most 10 s, plus the engine's response time.
-    pub async fn examine(&self, mend: bool) -> DriftReport {
-        self.drift_checker.examine(mend).await
+    pub async fn examine(&self, repair: bool) -> DriftReport {
+        self.drift_checker.examine(repair).await
     }
 
     /// Serves another node's image requests until the connection closes.
@@ -395,9 +395,9 @@ impl Agent {
     /// Updates the certificate status in this node's description.
     pub fn certified(&self, certificate: NodeCertificate) {
         self.outputs.machine.send_if_modified(|machine| {
-            let news = machine.certificate.as_ref() != Some(&certificate);
+            let is_changed = machine.certificate.as_ref() != Some(&certificate);
             machine.certificate = Some(certificate);
-            news
+            is_changed
         });
     }
 

@@ -488,7 +488,9 @@ impl Parts {
             .tasks
             .spawn_critical(self.key_rotator.run(group.stop.clone()));
         if let Some(images) = self.supervisor.shared.images.clone() {
-            group.tasks.spawn_critical(images.tidy(group.stop.clone()));
+            group
+                .tasks
+                .spawn_critical(images.evict_layers(group.stop.clone()));
         }
         group
             .tasks

@@ -48,7 +48,7 @@ pub(crate) enum ArchiveError {
 /// An entry of `manifest.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Listed {
+pub(super) struct ManifestEntry {
     pub(super) config: String,
     /// Always empty, because only the operator may tag images.
     #[serde(default, skip_deserializing)]
@@ -69,8 +69,8 @@ struct RootFs {
 }
 
 /// Parses a `manifest.json` that lists exactly one image.
-pub(super) fn listed(manifest: &[u8]) -> Result<Listed, ArchiveError> {
-    let mut images: Vec<Listed> =
+pub(super) fn listed(manifest: &[u8]) -> Result<ManifestEntry, ArchiveError> {
+    let mut images: Vec<ManifestEntry> =
         serde_json::from_slice(manifest).map_err(|error| unreadable(MANIFEST, &error))?;
     match (images.pop(), images.len()) {
         (Some(image), 0) => Ok(image),
@@ -88,15 +88,15 @@ pub(super) fn layers_of(config: &[u8]) -> Result<Vec<Digest>, ArchiveError> {
 
 /// Resolves a path to a file, following links.
 pub(super) fn file(files: &Files, path: &str) -> Result<ImageLayer, ArchiveError> {
-    let mut at = normal(path);
+    let mut at = normalize_path(path);
     for _ in 0..LINKS_MAX {
         match at.as_ref().and_then(|at| files.get(at)) {
             Some(ArchiveEntry::File(file)) => return Ok(*file),
             Some(ArchiveEntry::Link(target)) => {
-                let folder = at.as_deref().and_then(|at| at.rsplit_once('/'));
-                at = match folder {
-                    Some((folder, _)) => normal(&format!("{folder}/{target}")),
-                    None => normal(target),
+                let dir = at.as_deref().and_then(|at| at.rsplit_once('/'));
+                at = match dir {
+                    Some((dir, _)) => normalize_path(&format!("{dir}/{target}")),
+                    None => normalize_path(target),
                 };
             }
             None => break,
@@ -106,7 +106,7 @@ pub(super) fn file(files: &Files, path: &str) -> Result<ImageLayer, ArchiveError
 }
 
 /// Normalizes `.` and `..` in a path. Returns `None` if the path escapes the archive.
-pub(super) fn normal(path: &str) -> Option<String> {
+pub(super) fn normalize_path(path: &str) -> Option<String> {
     let mut parts = Vec::new();
     for part in path.split('/') {
         match part {
@@ -121,7 +121,7 @@ pub(super) fn normal(path: &str) -> Option<String> {
 /// Returns the contents of the archive's image, after verifying its layers against `config`.
 pub(super) fn contents(
     files: &Files,
-    listed: &Listed,
+    listed: &ManifestEntry,
     config: Bytes,
 ) -> Result<ImageContents, ArchiveError> {
     let digests = layers_of(&config)?;
@@ -148,16 +148,16 @@ pub(super) fn contents(
 
 /// Returns a blob's path in an archive, in the layout of newer engines, which older ones also
 /// accept.
-pub(super) fn place(digest: Digest) -> String {
+pub(super) fn blob_path(digest: Digest) -> String {
     format!("blobs/sha256/{}", digest.hex())
 }
 
 /// Builds the `manifest.json` of an image.
 pub(super) fn manifest(config: Digest, layers: &[Digest]) -> Vec<u8> {
-    let listed = Listed {
-        config: place(config),
+    let listed = ManifestEntry {
+        config: blob_path(config),
         repo_tags: None,
-        layers: layers.iter().copied().map(place).collect(),
+        layers: layers.iter().copied().map(blob_path).collect(),
     };
     // Serializing strings cannot fail.
     serde_json::to_vec(&[listed]).unwrap_or_default()
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_archives_of_old_and_new_engines_come_to_the_same() {
+    fn old_and_new_archive_layouts_yield_the_same_contents() {
         let old = files(&[
             ("a/layer.tar", ArchiveEntry::File(layer(1))),
             (
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn archive_with_mismatched_content_is_rejected() {
-        let list = |layers: &[&str]| Listed {
+        let list = |layers: &[&str]| ManifestEntry {
             config: "c".to_owned(),
             repo_tags: None,
             layers: layers.iter().map(|path| (*path).to_owned()).collect(),

@@ -86,9 +86,9 @@ impl Images {
         for reference in id.into_iter().chain([reference.to_owned()]) {
             let here = self.engine.find(&reference).await.ok()?;
             copies.extend(here.map(|view| (None, view.id)));
-            let ask = ImageRequest::Find { reference };
-            for (node, answer) in self.peers.ask_all(others.clone(), &ask).await {
-                if let ImageResponse::Found(found) = answer {
+            let request = ImageRequest::Find { reference };
+            for (node, response) in self.peers.query_all(others.clone(), &request).await {
+                if let ImageResponse::Found(found) = response {
                     copies.insert((Some(node), found.image));
                 }
             }

@@ -14,13 +14,14 @@ use swarmr_spec::NodeId;
 /// and come last.
 pub(super) fn choose_source(
     offers: &[(NodeId, LayerOffer)],
-    there: u64,
+    local_bytes: u64,
     spent: &BTreeSet<NodeId>,
 ) -> Option<NodeId> {
-    let able = offers
+    let candidates = offers
         .iter()
-        .filter(|(_, offer)| !offer.is_busy && (offer.is_whole || offer.bytes > there));
-    able.min_by_key(|(node, offer)| (spent.contains(node), offer.served, !offer.is_whole, *node))
+        .filter(|(_, offer)| !offer.is_busy && (offer.is_whole || offer.bytes > local_bytes));
+    candidates
+        .min_by_key(|(node, offer)| (spent.contains(node), offer.served, !offer.is_whole, *node))
         .map(|(node, _)| *node)
 }
 
@@ -29,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_layer_comes_from_those_who_have_sent_it_least() {
+    fn least_used_layer_source_is_chosen() {
         let offer = |node: u8, bytes, is_whole, is_busy, served| {
             let offer = LayerOffer {
                 bytes,
@@ -39,9 +40,9 @@ mod tests {
             };
             (NodeId::from_bits(node.into()), offer)
         };
-        let source = |offers: &[_], there, spent: &[u8]| {
+        let source = |offers: &[_], local_bytes, spent: &[u8]| {
             let spent = spent.iter().map(|node| NodeId::from_bits((*node).into()));
-            choose_source(offers, there, &spent.collect()).map(|node| node.bits())
+            choose_source(offers, local_bytes, &spent.collect()).map(|node| node.bits())
         };
         let first = offer(1, 9, true, false, 0);
         assert_eq!(source(&[first], 0, &[]), Some(1));

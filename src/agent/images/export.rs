@@ -123,12 +123,12 @@ impl Images {
                 (Part::Data(data), Some((_, _, writer))) => writer.push(&data).await?,
                 (Part::Data(_), None) => {}
                 (Part::Entry(entry), _) => {
-                    let Some(path) = archive::normal(&entry.path) else {
+                    let Some(path) = archive::normalize_path(&entry.path) else {
                         continue;
                     };
                     match entry.kind {
                         EntryKind::File => {
-                            let file = Arc::new(self.cache.blank(entry.bytes)?);
+                            let file = Arc::new(self.cache.create_temp_file(entry.bytes)?);
                             writing = Some((path, entry.bytes, HashingWriter::new(file)));
                         }
                         EntryKind::Link(to) => {
@@ -139,7 +139,7 @@ impl Images {
                 }
             }
             if let Some((path, _, writer)) =
-                writing.take_if(|(_, size, writer)| writer.taken() == *size)
+                writing.take_if(|(_, size, writer)| writer.bytes_received() == *size)
             {
                 let (blob, file) = writer.finish().await?;
                 unpacked.files.insert(path, ArchiveEntry::File(blob));

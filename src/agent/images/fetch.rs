@@ -31,7 +31,7 @@ const PIECE_DEADLINE: Duration = Duration::from_secs(20);
 /// Number of chunk requests in flight per layer.
 const PIECES_AHEAD: usize = 4;
 /// Number of layers downloaded concurrently.
-const LAYERS_AT_ONCE: usize = 3;
+const CONCURRENT_LAYERS: usize = 3;
 /// Maximum number of nodes with the image that are queried for a layer. The same number of other
 /// nodes, chosen at random, is queried too.
 const QUERIED_MAX: usize = 32;
@@ -40,7 +40,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The download fails if a layer makes no progress for this long.
 const STALL_MAX: Duration = Duration::from_secs(60);
 /// Number of concurrent image inspections on the engine.
-const INSPECTIONS_AT_ONCE: usize = 8;
+const CONCURRENT_INSPECTIONS: usize = 8;
 const OCI_LAYOUT: &str = r#"{"imageLayoutVersion":"1.0.0"}"#;
 
 /// Why an image could not be fetched.
@@ -57,7 +57,7 @@ pub(super) enum FetchError {
     #[error(transparent)]
     Engine(#[from] RuntimeError),
     #[error("the engine loaded the image but does not list it")]
-    NotTaken,
+    MissingAfterLoad,
 }
 
 impl Images {
@@ -68,7 +68,7 @@ impl Images {
         image: Digest,
         holders: &[ImageHolder],
     ) -> Result<ImageView, FetchError> {
-        let _others_wait = self.works.enter(image).await;
+        let _guard = self.digest_locks.acquire(image).await;
         if let Some(view) = self.find_native(&[image]).await? {
             return Ok(view);
         }
@@ -77,7 +77,7 @@ impl Images {
         if let Some(view) = self.find_native(&possible_ids(&contents)).await? {
             return Ok(view);
         }
-        let here = self.layers_here(&contents).await;
+        let here = self.local_layer_count(&contents).await;
         let view = match self.fetch_above(image, &contents, here, holders).await {
             // The layers that the engine had may have been removed in the meantime, so retry with
             // all layers.
@@ -120,12 +120,12 @@ impl Images {
         missing.shuffle(&mut rand::rng());
         let layers: Vec<Arc<Layer>> = stream::iter(missing)
             .map(|layer| self.layer(image, layer, holders))
-            .buffer_unordered(LAYERS_AT_ONCE)
+            .buffer_unordered(CONCURRENT_LAYERS)
             .try_collect()
             .await?;
         self.engine.load(archive_of(contents, layers)).await?;
         let view = self.find_native(&possible_ids(contents)).await?;
-        view.ok_or(FetchError::NotTaken)
+        view.ok_or(FetchError::MissingAfterLoad)
     }
 
     /// Requests the image's config and layer list. All nodes try the same holder first, so that
@@ -137,14 +137,18 @@ impl Images {
         holders: &[ImageHolder],
     ) -> Result<ImageContents, FetchError> {
         let mut refusals = Vec::new();
-        let ask = ImageRequest::Describe {
+        let query = ImageRequest::Describe {
             image,
             with_layers: false,
             platform: Some(platform.clone()),
         };
         let is_source = |holder: &&ImageHolder| holder.image == image && holder.runs_on(platform);
         for holder in holders.iter().filter(is_source) {
-            let why = match self.peers.ask(holder.node, &ask, DESCRIBE_DEADLINE).await {
+            let why = match self
+                .peers
+                .query(holder.node, &query, DESCRIBE_DEADLINE)
+                .await
+            {
                 Ok(ImageResponse::Described(contents)) if manifest::verify(image, &contents) => {
                     // Nodes of older releases do not report the platform beforehand.
                     match manifest::platform_of(&contents.config) {
@@ -167,12 +171,12 @@ impl Images {
     ///
     /// Nothing is skipped with the containerd image store: it needs every layer in the form
     /// (compressed or not) that the manifest lists, and does not report which forms it has.
-    async fn layers_here(&self, contents: &ImageContents) -> usize {
+    async fn local_layer_count(&self, contents: &ImageContents) -> usize {
         let unpacked = archive::layers_of(&contents.config).unwrap_or_default();
         let images = self.engine.images().await.unwrap_or_default();
         let common = stream::iter(images)
             .map(|image| async move { self.engine.find(&image.id).await })
-            .buffer_unordered(INSPECTIONS_AT_ONCE)
+            .buffer_unordered(CONCURRENT_INSPECTIONS)
             .filter_map(|found| std::future::ready(found.ok().flatten()))
             .take_while(|found| std::future::ready(!found.is_manifest))
             .map(|found| {
@@ -188,16 +192,16 @@ impl Images {
     async fn layer(
         &self,
         image: Digest,
-        is: ImageLayer,
+        descriptor: ImageLayer,
         holders: &[ImageHolder],
     ) -> Result<Arc<Layer>, FetchError> {
-        let _others_wait = self.works.enter(is.digest).await;
-        if let Some(layer) = self.cache.get_whole(is.digest) {
+        let _guard = self.digest_locks.acquire(descriptor.digest).await;
+        if let Some(layer) = self.cache.get_complete(descriptor.digest) {
             return Ok(layer);
         }
         let mut distrusted = BTreeSet::new();
         loop {
-            let layer = self.cache.begin(is)?;
+            let layer = self.cache.begin(descriptor)?;
             let download = Download {
                 images: self,
                 image,
@@ -215,9 +219,9 @@ impl Images {
             };
             let Err(from) = from else { return Ok(layer) };
             self.cache.discard(&layer);
-            tracing::warn!(layer = %is.digest, ?from, "a downloaded layer does not match its digest");
+            tracing::warn!(layer = %descriptor.digest, ?from, "a downloaded layer does not match its digest");
             if !distrusted.is_empty() {
-                let layer = is.digest;
+                let layer = descriptor.digest;
                 return Err(FetchError::Damaged { layer, from });
             }
             distrusted.extend(from);
@@ -241,15 +245,15 @@ impl Download<'_> {
     /// Downloads the whole layer. If its digest does not match, `Ok(Err)` lists the nodes that sent
     /// it.
     async fn run(mut self) -> Result<Result<(), Vec<NodeId>>, FetchError> {
-        let is = self.layer.is;
+        let descriptor = self.layer.descriptor;
         let mut draft = HashingWriter::new(self.layer.file.clone());
         let mut progress_at = Instant::now();
         let mut spent = BTreeSet::new();
-        while draft.taken() < is.bytes {
-            let before = draft.taken();
+        while draft.bytes_received() < descriptor.bytes {
+            let before = draft.bytes_received();
             let Some(source) = self.source(before, &spent).await else {
                 if progress_at.elapsed() > STALL_MAX {
-                    return Err(FetchError::Stalled(is.digest));
+                    return Err(FetchError::Stalled(descriptor.digest));
                 }
                 spent.clear();
                 sleep(PAUSE.mul_f64(0.5 + rand::random::<f64>())).await;
@@ -257,51 +261,51 @@ impl Download<'_> {
             };
             self.read(source, &mut draft).await?;
             spent.insert(source);
-            if draft.taken() > before {
+            if draft.bytes_received() > before {
                 progress_at = Instant::now();
-                *self.sources.entry(source).or_default() += draft.taken() - before;
+                *self.sources.entry(source).or_default() += draft.bytes_received() - before;
             }
         }
-        let (came, _) = draft.finish().await?;
-        if came.digest != is.digest {
+        let (received, _) = draft.finish().await?;
+        if received.digest != descriptor.digest {
             return Ok(Err(self.sources.into_keys().collect()));
         }
         for (node, bytes) in &self.sources {
-            tracing::info!(layer = %is.digest, %node, bytes, "received a layer of an image");
+            tracing::info!(layer = %descriptor.digest, %node, bytes, "received a layer of an image");
         }
         Ok(Ok(()))
     }
 
     /// Finds an idle node that has more of the layer than `there` bytes.
-    async fn source(&self, there: u64, spent: &BTreeSet<NodeId>) -> Option<NodeId> {
-        let ask = ImageRequest::Offer {
-            layer: self.layer.is.digest,
+    async fn source(&self, local_bytes: u64, spent: &BTreeSet<NodeId>) -> Option<NodeId> {
+        let query = ImageRequest::Offer {
+            layer: self.layer.descriptor.digest,
         };
         let others = self.images.peers.others();
         let holders: BTreeSet<NodeId> = self.holders.iter().map(|holder| holder.node).collect();
         let is_holder = |node: &&NodeId| holders.contains(node);
-        let mut asked: Vec<NodeId> = others.iter().filter(is_holder).copied().collect();
+        let mut queried: Vec<NodeId> = others.iter().filter(is_holder).copied().collect();
         let rest: Vec<NodeId> = others.iter().filter(|it| !is_holder(it)).copied().collect();
-        asked.truncate(QUERIED_MAX);
-        asked.extend(rest.sample(&mut rand::rng(), QUERIED_MAX));
-        asked.retain(|node| !self.distrusted.contains(node));
-        let answers = self.images.peers.ask_all(asked, &ask).await;
-        let offers: Vec<_> = answers
+        queried.truncate(QUERIED_MAX);
+        queried.extend(rest.sample(&mut rand::rng(), QUERIED_MAX));
+        queried.retain(|node| !self.distrusted.contains(node));
+        let responses = self.images.peers.query_all(queried, &query).await;
+        let offers: Vec<_> = responses
             .into_iter()
-            .filter_map(|(node, answer)| match answer {
+            .filter_map(|(node, response)| match response {
                 ImageResponse::Offered(offer) => Some((node, offer)),
                 _ => None,
             })
             .collect();
         if offers.is_empty() {
-            self.have_prepared().await;
+            self.request_export().await;
         }
-        choose_source(&offers, there, spent)
+        choose_source(&offers, local_bytes, spent)
     }
 
     /// Requests that a holder export the image again, because no node has the layer cached.
-    async fn have_prepared(&self) {
-        let ask = ImageRequest::Describe {
+    async fn request_export(&self) {
+        let query = ImageRequest::Describe {
             image: self.image,
             with_layers: true,
             platform: self.images.platform.get().cloned(),
@@ -310,8 +314,11 @@ impl Download<'_> {
             holder.image == self.image && !self.distrusted.contains(&holder.node)
         };
         for holder in self.holders.iter().filter(trusted) {
-            let answer = self.images.peers.ask(holder.node, &ask, DESCRIBE_DEADLINE);
-            if let Ok(ImageResponse::Described(_)) = answer.await {
+            let response = self
+                .images
+                .peers
+                .query(holder.node, &query, DESCRIBE_DEADLINE);
+            if let Ok(ImageResponse::Described(_)) = response.await {
                 return;
             }
         }
@@ -319,24 +326,24 @@ impl Download<'_> {
 
     /// Reads chunks from one node until it stops sending.
     async fn read(&self, source: NodeId, draft: &mut HashingWriter) -> io::Result<()> {
-        let is = self.layer.is;
+        let descriptor = self.layer.descriptor;
         let peers = &self.images.peers;
         let step = usize::try_from(PIECE_BYTES).map_err(io::Error::other)?;
-        let offsets = (draft.taken()..is.bytes).step_by(step);
+        let offsets = (draft.bytes_received()..descriptor.bytes).step_by(step);
         let mut pieces = stream::iter(offsets)
             .map(|offset| async move {
-                let layer = is.digest;
-                let ask = ImageRequest::Piece { layer, offset };
-                (offset, peers.ask(source, &ask, PIECE_DEADLINE).await)
+                let layer = descriptor.digest;
+                let query = ImageRequest::Piece { layer, offset };
+                (offset, peers.query(source, &query, PIECE_DEADLINE).await)
             })
             .buffered(PIECES_AHEAD);
-        while let Some((offset, answer)) = pieces.next().await {
-            let want = PIECE_BYTES.min(is.bytes - offset);
-            match answer {
+        while let Some((offset, response)) = pieces.next().await {
+            let want = PIECE_BYTES.min(descriptor.bytes - offset);
+            match response {
                 Ok(ImageResponse::Piece(piece)) if piece.len() as u64 == want => {
                     draft.push(&piece).await?;
                     draft.flush().await?;
-                    self.layer.show(draft.taken());
+                    self.layer.set_available(draft.bytes_received());
                 }
                 _ => break,
             }
@@ -358,10 +365,10 @@ fn archive_of(contents: &ImageContents, layers: Vec<Arc<Layer>>) -> Archive {
     let all: Vec<Digest> = contents.layers.iter().map(|layer| layer.digest).collect();
     let text = |path: &str, text: Bytes| {
         let header = Bytes::copy_from_slice(&file_header(path, text.len() as u64));
-        let padding = filling(text.len() as u64);
+        let padding = tar_padding(text.len() as u64);
         stream::iter([Ok(header), Ok(text), Ok(padding)]).boxed()
     };
-    let blob = |content: &Bytes| text(&archive::place(digest_of(content)), content.clone());
+    let blob = |content: &Bytes| text(&archive::blob_path(digest_of(content)), content.clone());
     let manifests = manifest::manifests_for(contents);
     let mut parts: Vec<Archive> = manifests
         .iter()
@@ -380,10 +387,10 @@ fn archive_of(contents: &ImageContents, layers: Vec<Arc<Layer>>) -> Archive {
 }
 
 fn layer_of_archive(layer: Arc<Layer>) -> BoxStream<'static, Result<Bytes, RuntimeError>> {
-    let is = layer.is;
-    let header = file_header(&archive::place(is.digest), is.bytes);
+    let descriptor = layer.descriptor;
+    let header = file_header(&archive::blob_path(descriptor.digest), descriptor.bytes);
     let content = stream::try_unfold((layer, 0), move |(layer, at)| async move {
-        let bytes = PIECE_BYTES.min(is.bytes - at);
+        let bytes = PIECE_BYTES.min(descriptor.bytes - at);
         if bytes == 0 {
             return Ok(None);
         }
@@ -393,11 +400,11 @@ fn layer_of_archive(layer: Arc<Layer>) -> BoxStream<'static, Result<Bytes, Runti
     });
     stream::iter([Ok(Bytes::copy_from_slice(&header))])
         .chain(content)
-        .chain(stream::iter([Ok(filling(is.bytes))]))
+        .chain(stream::iter([Ok(tar_padding(descriptor.bytes))]))
         .boxed()
 }
 
 /// Returns the zeros that pad a file of `bytes` bytes to a whole tar block.
-fn filling(bytes: u64) -> Bytes {
+fn tar_padding(bytes: u64) -> Bytes {
     Bytes::from_static(&END[..usize::try_from(padding(bytes)).unwrap_or_default()])
 }

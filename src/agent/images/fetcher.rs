@@ -28,13 +28,13 @@ impl ImageFetcher {
         let registry = image::registry(&image.reference);
         let mut logins = assignment.iter().flat_map(|it| &it.logins);
         let login = logins.find(|it| it.service == image.service && it.registry == registry);
-        let wanted = DesiredImage {
+        let desired = DesiredImage {
             service: image.service,
             reference: image.reference.clone(),
             login: login.and_then(|login| self.login(login)),
             policy: image.policy,
         };
-        self.obtain(&wanted, &watch::Sender::default())
+        self.obtain(&desired, &watch::Sender::default())
             .await
             .map(drop)
     }
@@ -52,29 +52,29 @@ impl ImageFetcher {
 
     pub(crate) async fn obtain(
         &self,
-        wanted: &DesiredImage,
+        desired: &DesiredImage,
         progress: &watch::Sender<String>,
     ) -> Result<ObtainedImage, RuntimeError> {
         let (Some(images), Some(collector)) = (&self.images, &self.collector) else {
-            return pull_only(&*self.runtime, wanted).await;
+            return pull_only(&*self.runtime, desired).await;
         };
-        let obtain = || images.obtain(&*self.runtime, wanted, progress);
-        collector.bring(&wanted.reference, obtain).await
+        let obtain = || images.obtain(&*self.runtime, desired, progress);
+        collector.obtain_and_track(&desired.reference, obtain).await
     }
 }
 
 /// Obtains an image on a node that exchanges none with other nodes.
 async fn pull_only(
     runtime: &dyn Runtime,
-    wanted: &DesiredImage,
+    desired: &DesiredImage,
 ) -> Result<ObtainedImage, RuntimeError> {
-    let reference = &wanted.reference;
-    let login = wanted.login.as_ref();
-    let may_skip = wanted.policy.is_some_and(|it| it != PullPolicy::Always);
+    let reference = &desired.reference;
+    let login = desired.login.as_ref();
+    let may_skip = desired.policy.is_some_and(|it| it != PullPolicy::Always);
     if may_skip && runtime.inspect_image(reference).await?.is_some() {
         return Ok(ObtainedImage::default());
     }
-    let policy = match wanted.policy {
+    let policy = match desired.policy {
         Some(PullPolicy::Always) => swarmr_runtime::PullPolicy::Always,
         None | Some(PullPolicy::IfNotPresent) => swarmr_runtime::PullPolicy::Missing,
         Some(PullPolicy::Never) => {

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use super::archive::{layers_of, listed, normal};
+use super::archive::{layers_of, listed, normalize_path};
 use super::manifest::{Manifest, archive_index, platform_of};
 use super::tar::{Part, read_parts};
 
@@ -13,7 +13,7 @@ pub fn image_archive(bytes: &[u8]) -> Option<()> {
         match part {
             Part::Entry(entry) => {
                 // A normalized path is only a lookup key, and is never absolute.
-                assert!(normal(&entry.path).is_none_or(|path| !path.starts_with('/')));
+                assert!(normalize_path(&entry.path).is_none_or(|path| !path.starts_with('/')));
                 remaining = entry.bytes;
             }
             Part::Data(data) => {

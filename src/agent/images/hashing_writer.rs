@@ -34,7 +34,7 @@ impl HashingWriter {
     }
 
     /// Returns the number of bytes received, including buffered ones.
-    pub(super) fn taken(&self) -> u64 {
+    pub(super) fn bytes_received(&self) -> u64 {
         self.bytes + self.waiting.len() as u64
     }
 
@@ -66,11 +66,11 @@ impl HashingWriter {
 
     pub(super) async fn finish(mut self) -> io::Result<(ImageLayer, Arc<File>)> {
         self.flush().await?;
-        let is = ImageLayer {
+        let descriptor = ImageLayer {
             digest: Digest::from_bytes(self.digest.finalize().into()),
             bytes: self.bytes,
         };
-        Ok((is, self.file))
+        Ok((descriptor, self.file))
     }
 }
 

@@ -22,19 +22,19 @@ impl<K, V> Default for KeyedLock<K, V> {
 
 impl<K: Ord, V: Default> KeyedLock<K, V> {
     /// Acquires the lock for `key`, after all earlier callers.
-    pub(super) async fn enter(&self, key: K) -> OwnedMutexGuard<V> {
-        let place = self.place(key);
-        place.lock_owned().await
+    pub(super) async fn acquire(&self, key: K) -> OwnedMutexGuard<V> {
+        let entry_for = self.entry_for(key);
+        entry_for.lock_owned().await
     }
 
-    fn place(&self, key: K) -> Arc<AsyncMutex<V>> {
-        let mut places = self.0.lock();
-        if let Some(place) = places.get(&key).and_then(Weak::upgrade) {
-            return place;
+    fn entry_for(&self, key: K) -> Arc<AsyncMutex<V>> {
+        let mut locks = self.0.lock();
+        if let Some(entry_for) = locks.get(&key).and_then(Weak::upgrade) {
+            return entry_for;
         }
-        places.retain(|_, place| place.strong_count() > 0);
-        let place = Arc::default();
-        places.insert(key, Arc::downgrade(&place));
-        place
+        locks.retain(|_, entry_for| entry_for.strong_count() > 0);
+        let entry_for = Arc::default();
+        locks.insert(key, Arc::downgrade(&entry_for));
+        entry_for
     }
 }

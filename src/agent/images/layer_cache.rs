@@ -30,55 +30,59 @@ const FREE_PARTS_MIN: u64 = 20;
 /// The layer cache, keyed by digest.
 #[derive(Debug)]
 pub(super) struct LayerCache {
-    folder: PathBuf,
+    dir: PathBuf,
     layers: Mutex<BTreeMap<Digest, Arc<Layer>>>,
 }
 
 /// A cached layer, complete or still downloading.
 #[derive(Debug)]
 pub(super) struct Layer {
-    pub(super) is: ImageLayer,
+    pub(super) descriptor: ImageLayer,
     pub(super) file: Arc<File>,
     /// Number of bytes available from the start of the file.
-    there: watch::Sender<u64>,
+    available: watch::Sender<u64>,
     lease: Mutex<Lease>,
     used_at: Mutex<Instant>,
 }
 
 impl LayerCache {
-    pub(super) const fn new(folder: PathBuf) -> Self {
+    pub(super) const fn new(dir: PathBuf) -> Self {
         Self {
-            folder,
+            dir,
             layers: Mutex::new(BTreeMap::new()),
         }
     }
 
     /// Creates an unnamed file that will hold `bytes` bytes. Fails unless the disk has twice that
     /// much space, because the engine stores a copy too.
-    pub(super) fn blank(&self, bytes: u64) -> io::Result<File> {
+    pub(super) fn create_temp_file(&self, bytes: u64) -> io::Result<File> {
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(&self.folder)?;
-        has_room(&self.folder, bytes.saturating_mul(2))?;
-        tempfile::tempfile_in(&self.folder)
+            .create(&self.dir)?;
+        check_free_space(&self.dir, bytes.saturating_mul(2))?;
+        tempfile::tempfile_in(&self.dir)
     }
 
     /// Adds an empty layer that is about to be downloaded.
-    pub(super) fn begin(&self, is: ImageLayer) -> io::Result<Arc<Layer>> {
-        let layer = Arc::new(Layer::new(is, Arc::new(self.blank(is.bytes)?), 0));
+    pub(super) fn begin(&self, descriptor: ImageLayer) -> io::Result<Arc<Layer>> {
+        let layer = Arc::new(Layer::new(
+            descriptor,
+            Arc::new(self.create_temp_file(descriptor.bytes)?),
+            0,
+        ));
         self.put(layer.clone());
         Ok(layer)
     }
 
     /// Adds a complete layer.
-    pub(super) fn add(&self, is: ImageLayer, file: Arc<File>) {
-        self.put(Arc::new(Layer::new(is, file, is.bytes)));
+    pub(super) fn add(&self, descriptor: ImageLayer, file: Arc<File>) {
+        self.put(Arc::new(Layer::new(descriptor, file, descriptor.bytes)));
     }
 
     fn put(&self, layer: Arc<Layer>) {
-        self.layers.lock().insert(layer.is.digest, layer);
-        self.tidy(Instant::now());
+        self.layers.lock().insert(layer.descriptor.digest, layer);
+        self.evict_layers(Instant::now());
     }
 
     pub(super) fn get(&self, digest: Digest) -> Option<Arc<Layer>> {
@@ -87,7 +91,7 @@ impl LayerCache {
         Some(layer)
     }
 
-    pub(super) fn get_whole(&self, digest: Digest) -> Option<Arc<Layer>> {
+    pub(super) fn get_complete(&self, digest: Digest) -> Option<Arc<Layer>> {
         self.get(digest).filter(|layer| layer.is_whole())
     }
 
@@ -95,15 +99,15 @@ impl LayerCache {
     pub(super) fn discard(&self, layer: &Arc<Layer>) {
         let mut layers = self.layers.lock();
         if layers
-            .get(&layer.is.digest)
+            .get(&layer.descriptor.digest)
             .is_some_and(|it| Arc::ptr_eq(it, layer))
         {
-            layers.remove(&layer.is.digest);
+            layers.remove(&layer.descriptor.digest);
         }
     }
 
     /// Evicts idle layers, then the least recently used ones while the cache is too large.
-    pub(super) fn tidy(&self, now: Instant) {
+    pub(super) fn evict_layers(&self, now: Instant) {
         let mut layers = self.layers.lock();
         let idle = |layer: &Arc<Layer>| now.saturating_duration_since(*layer.used_at.lock());
         layers.retain(|_, layer| idle(layer) < IDLE_MAX);
@@ -111,44 +115,44 @@ impl LayerCache {
         by_age.sort_by_key(|layer| idle(layer));
         let mut bytes = 0;
         for layer in by_age {
-            bytes += layer.is.bytes;
+            bytes += layer.descriptor.bytes;
             if bytes > BYTES_MAX && layer.is_whole() {
-                layers.remove(&layer.is.digest);
+                layers.remove(&layer.descriptor.digest);
             }
         }
     }
 }
 
 impl Layer {
-    fn new(is: ImageLayer, file: Arc<File>, there: u64) -> Self {
+    fn new(descriptor: ImageLayer, file: Arc<File>, available: u64) -> Self {
         Self {
-            is,
+            descriptor,
             file,
-            there: watch::Sender::new(there),
+            available: watch::Sender::new(available),
             lease: Mutex::default(),
             used_at: Mutex::new(Instant::now()),
         }
     }
 
-    pub(super) fn there(&self) -> u64 {
-        *self.there.borrow()
+    pub(super) fn available(&self) -> u64 {
+        *self.available.borrow()
     }
 
     /// Waits up to `limit` for the first `end` bytes. Returns whether they are available.
     pub(super) async fn wait(&self, end: u64, limit: Duration) -> bool {
-        let mut there = self.there.subscribe();
-        let coming = there.wait_for(|there| *there >= end);
+        let mut available = self.available.subscribe();
+        let coming = available.wait_for(|available| *available >= end);
         timeout(limit, coming).await.is_ok_and(|came| came.is_ok())
     }
 
     pub(super) fn is_whole(&self) -> bool {
-        self.there() == self.is.bytes
+        self.available() == self.descriptor.bytes
     }
 
     pub(super) fn offer(&self, to: NodeId) -> LayerOffer {
         let lease = self.lease.lock();
         LayerOffer {
-            bytes: self.there(),
+            bytes: self.available(),
             is_whole: self.is_whole(),
             is_busy: lease.is_held_against(to, Instant::now()),
             served: lease.served(),
@@ -161,18 +165,18 @@ impl Layer {
     pub(super) fn lease(&self, to: NodeId, end: u64) -> bool {
         self.lease
             .lock()
-            .take(to, Instant::now(), end >= self.is.bytes)
+            .take(to, Instant::now(), end >= self.descriptor.bytes)
     }
 
-    /// Makes the first `there` bytes available to other nodes.
-    pub(super) fn show(&self, there: u64) {
+    /// Makes the first `available` bytes available to other nodes.
+    pub(super) fn set_available(&self, available: u64) {
         *self.used_at.lock() = Instant::now();
-        self.there.send_replace(there);
+        self.available.send_replace(available);
     }
 }
 
-fn has_room(folder: &Path, bytes: u64) -> io::Result<()> {
-    let disk = statvfs(folder)?;
+fn check_free_space(dir: &Path, bytes: u64) -> io::Result<()> {
+    let disk = statvfs(dir)?;
     let block = disk.fragment_size();
     let spare = (disk.blocks() / FREE_PARTS_MIN).saturating_mul(block);
     let free = disk.blocks_available().saturating_mul(block);
@@ -182,7 +186,7 @@ fn has_room(folder: &Path, bytes: u64) -> io::Result<()> {
     Err(io::Error::other(format!(
         "{} has {} MB free, but the image needs {} MB in addition to a reserve of {} MB: free up disk space, for \
          example with \"swarmr image prune\"",
-        folder.display(),
+        dir.display(),
         free / 1_000_000,
         bytes / 1_000_000,
         spare / 1_000_000,
@@ -202,34 +206,36 @@ mod tests {
 
     #[test]
     fn unused_layers_are_removed() {
-        let folder = tempfile::tempdir().unwrap();
-        let cache = LayerCache::new(folder.path().join("images"));
+        let dir = tempfile::tempdir().unwrap();
+        let cache = LayerCache::new(dir.path().join("images"));
         let one = layer(1, 3);
         let coming = layer(2, 3);
         let huge = layer(3, BYTES_MAX);
-        cache.add(one, Arc::new(cache.blank(3).unwrap()));
+        cache.add(one, Arc::new(cache.create_temp_file(3).unwrap()));
         let begun = cache.begin(coming).unwrap();
-        cache.tidy(Instant::now() + IDLE_MAX / 2);
-        assert!(cache.get_whole(one.digest).is_some());
-        assert!(cache.get_whole(coming.digest).is_none() && cache.get(coming.digest).is_some());
-        begun.show(3);
-        assert!(cache.get_whole(coming.digest).is_some());
-        cache.add(huge, Arc::new(cache.blank(0).unwrap()));
+        cache.evict_layers(Instant::now() + IDLE_MAX / 2);
+        assert!(cache.get_complete(one.digest).is_some());
+        assert!(cache.get_complete(coming.digest).is_none() && cache.get(coming.digest).is_some());
+        begun.set_available(3);
+        assert!(cache.get_complete(coming.digest).is_some());
+        cache.add(huge, Arc::new(cache.create_temp_file(0).unwrap()));
         assert!(
             cache.get(one.digest).is_none(),
             "the cache exceeds its limit"
         );
         assert!(cache.get(huge.digest).is_some());
-        cache.tidy(Instant::now() + IDLE_MAX);
+        cache.evict_layers(Instant::now() + IDLE_MAX);
         assert!(cache.get(huge.digest).is_none());
-        let named = fs::read_dir(folder.path().join("images")).unwrap();
+        let named = fs::read_dir(dir.path().join("images")).unwrap();
         assert_eq!(named.count(), 0);
     }
 
     #[test]
-    fn a_disk_is_never_filled() {
-        let folder = tempfile::tempdir().unwrap();
-        let refused = has_room(folder.path(), u64::MAX).unwrap_err().to_string();
+    fn layer_cache_checks_free_disk_space() {
+        let dir = tempfile::tempdir().unwrap();
+        let refused = check_free_space(dir.path(), u64::MAX)
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains("free up disk space"), "{refused}");
     }
 }

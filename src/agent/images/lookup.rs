@@ -66,7 +66,7 @@ impl Images {
     }
 
     /// Builds this node's response to [`ImageRequest::Find`].
-    pub(super) async fn answer_find(&self, reference: &str) -> Result<Option<Found>, RuntimeError> {
+    pub(super) async fn handle_find(&self, reference: &str) -> Result<Option<Found>, RuntimeError> {
         let Some(LocalImage { view, .. }) = self.find_local(reference).await? else {
             return Ok(None);
         };
@@ -104,18 +104,18 @@ impl Images {
         // bare ID too.
         let id = image::digest(reference).map(|id| id.to_string());
         let references = [Some(reference.to_owned()), id].into_iter().flatten();
-        let asks: Vec<ImageRequest> = references
+        let requests: Vec<ImageRequest> = references
             .map(|reference| ImageRequest::Find { reference })
             .collect();
-        let rounds = asks
+        let rounds = requests
             .iter()
-            .map(|ask| self.peers.ask_all(others.clone(), ask));
-        let (own, answers) = tokio::join!(self.answer_find(reference), join_all(rounds));
+            .map(|request| self.peers.query_all(others.clone(), request));
+        let (own, responses) = tokio::join!(self.handle_find(reference), join_all(rounds));
         let mut found = BTreeMap::new();
         found.extend(own.ok().flatten().map(|own| (here, own)));
-        for (node, answer) in answers.into_iter().flatten() {
-            if let ImageResponse::Found(answer) = answer {
-                found.entry(node).or_insert(*answer);
+        for (node, response) in responses.into_iter().flatten() {
+            if let ImageResponse::Found(response) = response {
+                found.entry(node).or_insert(*response);
             }
         }
         let mut holders: Vec<ImageHolder> = found

@@ -61,7 +61,7 @@ pub(crate) use fetcher::ImageFetcher;
 pub(crate) use obtain::{DesiredImage, ObtainedImage};
 
 /// Interval between evictions from the layer cache.
-const TIDY_EVERY: Duration = Duration::from_secs(60);
+const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of images whose metadata is cached, at a few kilobytes each.
 const KNOWN_MAX: usize = 64;
 
@@ -83,7 +83,7 @@ pub(crate) struct Images {
     records: Records,
     platform: OnceCell<ImagePlatform>,
     known: Mutex<ContentsCache>,
-    works: KeyedLock<Digest>,
+    digest_locks: KeyedLock<Digest>,
     /// Tasks of a service that start together share one attempt to get their image.
     attempts: KeyedLock<(ServiceId, String), Option<Result<ObtainedImage, RuntimeError>>>,
 }
@@ -110,17 +110,17 @@ impl Images {
             platform: OnceCell::new(),
             attempts: KeyedLock::default(),
             known: Mutex::default(),
-            works: KeyedLock::default(),
+            digest_locks: KeyedLock::default(),
             polls: arrival::Polls::default(),
         }
     }
 
     /// Periodically evicts unused layers and prunes image records, until cancelled.
-    pub(crate) async fn tidy(self: Arc<Self>, stop: CancellationToken) {
+    pub(crate) async fn evict_layers(self: Arc<Self>, stop: CancellationToken) {
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(TIDY_EVERY) => self.cache.tidy(Instant::now()),
+                () = tokio::time::sleep(EVICTION_INTERVAL) => self.cache.evict_layers(Instant::now()),
             }
             tokio::select! {
                 () = stop.cancelled() => return,

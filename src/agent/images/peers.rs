@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 /// Maximum size of a response, which holds a chunk of a layer or an image's metadata.
-const ANSWER_BYTES_MAX: usize = 8 << 20;
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of concurrent requests.
 const AT_ONCE: usize = 64;
 /// Deadline for a request that is served from memory or by one engine inspection.
@@ -31,7 +31,7 @@ const SKIP_DURATION: Duration = Duration::from_secs(10);
 pub(super) struct Peers {
     pool: Pool,
     assignment: watch::Receiver<Option<Arc<Assignment>>>,
-    silent: Mutex<BTreeMap<NodeId, Instant>>,
+    unresponsive: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl Peers {
@@ -42,7 +42,7 @@ impl Peers {
         Self {
             pool,
             assignment,
-            silent: Mutex::new(BTreeMap::new()),
+            unresponsive: Mutex::new(BTreeMap::new()),
         }
     }
 
@@ -51,10 +51,11 @@ impl Peers {
         let Some(assignment) = self.assignment.borrow().clone() else {
             return Vec::new();
         };
-        let mut silent = self.silent.lock();
-        silent.retain(|_, since| since.elapsed() < SKIP_DURATION);
+        let mut unresponsive = self.unresponsive.lock();
+        unresponsive.retain(|_, since| since.elapsed() < SKIP_DURATION);
         let members = assignment.members.0.iter().map(|member| member.node);
-        let others = members.filter(|node| *node != assignment.node && !silent.contains_key(node));
+        let others =
+            members.filter(|node| *node != assignment.node && !unresponsive.contains_key(node));
         others.collect()
     }
 
@@ -73,10 +74,12 @@ impl Peers {
 
     /// Returns the number of nodes that recently did not respond, and whose images are therefore
     /// unknown.
-    pub(super) fn silent(&self) -> usize {
-        let silent = self.silent.lock();
-        let lately = silent.values().filter(|at| at.elapsed() < SKIP_DURATION);
-        lately.count()
+    pub(super) fn unresponsive(&self) -> usize {
+        let unresponsive = self.unresponsive.lock();
+        let recent = unresponsive
+            .values()
+            .filter(|at| at.elapsed() < SKIP_DURATION);
+        recent.count()
     }
 
     /// Queries the managers in turn for the images that services refer to.
@@ -90,7 +93,7 @@ impl Peers {
                 CONTROL,
                 request.clone(),
                 MANAGER_DEADLINE,
-                ANSWER_BYTES_MAX,
+                RESPONSE_BYTES_MAX,
             );
             if let Ok(response) = call.await
                 && let Ok(ControlResponse::NeededImages(needed)) = codec::decode(&response)
@@ -102,41 +105,41 @@ impl Peers {
     }
 
     /// Sends one request to several nodes, and omits those that do not respond.
-    pub(super) async fn ask_all(
+    pub(super) async fn query_all(
         &self,
         nodes: Vec<NodeId>,
-        ask: &ImageRequest,
+        query: &ImageRequest,
     ) -> Vec<(NodeId, ImageResponse)> {
-        let answers = stream::iter(nodes).map(|node| async move {
-            let answer = self.ask(node, ask, QUERY_DEADLINE).await;
-            answer.ok().map(|answer| (node, answer))
+        let responses = stream::iter(nodes).map(|node| async move {
+            let response = self.query(node, query, QUERY_DEADLINE).await;
+            response.ok().map(|response| (node, response))
         });
-        let answers = answers.buffer_unordered(AT_ONCE);
-        answers.filter_map(std::future::ready).collect().await
+        let responses = responses.buffer_unordered(AT_ONCE);
+        responses.filter_map(std::future::ready).collect().await
     }
 
-    pub(super) async fn ask(
+    pub(super) async fn query(
         &self,
         node: NodeId,
-        ask: &ImageRequest,
+        query: &ImageRequest,
         deadline: Duration,
     ) -> anyhow::Result<ImageResponse> {
-        let request = codec::encode(ask)?;
-        let called = self
+        let request = codec::encode(query)?;
+        let result = self
             .pool
             .call(
                 &node.to_string(),
                 IMAGE,
                 request.into(),
                 deadline,
-                ANSWER_BYTES_MAX,
+                RESPONSE_BYTES_MAX,
             )
             .await;
-        match called {
-            Ok(answer) => codec::decode(&answer).map_err(Into::into),
+        match result {
+            Ok(response) => codec::decode(&response).map_err(Into::into),
             Err(error) => {
-                let mut silent = self.silent.lock();
-                silent.insert(node, Instant::now());
+                let mut unresponsive = self.unresponsive.lock();
+                unresponsive.insert(node, Instant::now());
                 Err(error.into())
             }
         }

@@ -35,12 +35,12 @@ struct RecordFile {
     images: BTreeMap<Digest, Provenance>,
     /// The images that the cluster has brought to this node. No others are ever collected.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    brought: BTreeMap<Digest, BroughtImage>,
+    brought: BTreeMap<Digest, TrackedImage>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct BroughtImage {
+pub(super) struct TrackedImage {
     /// The references for which tasks have used it.
     pub(super) references: Vec<String>,
     pub(super) used_at: Timestamp,
@@ -126,7 +126,7 @@ impl Records {
         }
     }
 
-    pub(super) fn brought(&self) -> BTreeMap<Digest, BroughtImage> {
+    pub(super) fn brought(&self) -> BTreeMap<Digest, TrackedImage> {
         self.content.lock().brought.clone()
     }
 
@@ -278,7 +278,7 @@ mod tests {
             ..RecordFile::default()
         };
         let mut group = golden::Group::open("image-records", golden::Form::Named);
-        group.hold("file", codec::encode(&file).unwrap(), |bytes| {
+        group.check_sample("file", codec::encode(&file).unwrap(), |bytes| {
             let file: RecordFile = codec::decode(bytes)?;
             anyhow::Ok(codec::encode(&file)?)
         });

@@ -24,37 +24,37 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 impl Images {
     /// Serves a node's requests until the connection closes or becomes idle.
     pub(crate) async fn serve(self: Arc<Self>, connection: Connection) {
-        let under_way = watch::Sender::new(0_u64);
-        let answered = under_way.clone();
+        let in_flight = watch::Sender::new(0_u64);
+        let answered = in_flight.clone();
         let serving = serve_calls(
             connection.clone(),
             CALLS_CONCURRENT,
             CALL_BYTES_MAX,
             move |peer, request| {
                 let images = self.clone();
-                let under_way = answered.clone();
+                let in_flight = answered.clone();
                 async move {
-                    under_way.send_modify(|count| *count += 1);
+                    in_flight.send_modify(|count| *count += 1);
                     let node = peer.node_id().and_then(|node| node.parse().ok());
                     let answer = match (node, codec::decode(&request)) {
                         (Some(node), Ok(ask)) => images.answer(node, ask).await,
                         (_, Err(error)) => ImageResponse::Refused(error.to_string()),
                         (None, _) => ImageResponse::Refused("the peer is not a node".to_owned()),
                     };
-                    under_way.send_modify(|count| *count -= 1);
+                    in_flight.send_modify(|count| *count -= 1);
                     Bytes::from(codec::encode(&answer).unwrap_or_default())
                 }
             },
         );
         tokio::select! {
             _ = serving => {}
-            () = idle(under_way.subscribe()) => connection.close("idle"),
+            () = idle(in_flight.subscribe()) => connection.close("idle"),
         }
     }
 
     async fn answer(&self, from: NodeId, ask: ImageRequest) -> ImageResponse {
         match ask {
-            ImageRequest::Find { reference } => match self.answer_find(&reference).await {
+            ImageRequest::Find { reference } => match self.handle_find(&reference).await {
                 Ok(Some(found)) => ImageResponse::Found(Box::new(found)),
                 Ok(None) => ImageResponse::Nothing,
                 Err(error) => ImageResponse::Refused(error.to_string()),
@@ -81,11 +81,11 @@ impl Images {
         with_layers: bool,
         platform: ImagePlatform,
     ) -> ImageResponse {
-        let _others_wait = self.works.enter(image).await;
+        let _guard = self.digest_locks.acquire(image).await;
         let known = self.known().get(&(image, platform.clone())).cloned();
         if let Some(known) = known {
             let mut layers = known.layers.iter();
-            if !with_layers || layers.all(|layer| self.cache.get_whole(layer.digest).is_some()) {
+            if !with_layers || layers.all(|layer| self.cache.get_complete(layer.digest).is_some()) {
                 return ImageResponse::Described(Box::new((*known).clone()));
             }
         }
@@ -105,11 +105,14 @@ impl Images {
         let Some(layer) = self
             .cache
             .get(layer)
-            .filter(|layer| offset < layer.is.bytes)
+            .filter(|layer| offset < layer.descriptor.bytes)
         else {
             return ImageResponse::Nothing;
         };
-        let end = layer.is.bytes.min(offset.saturating_add(PIECE_BYTES));
+        let end = layer
+            .descriptor
+            .bytes
+            .min(offset.saturating_add(PIECE_BYTES));
         if !layer.lease(to, end) || !layer.wait(end, PIECE_WAIT).await {
             return ImageResponse::Later;
         }
@@ -121,10 +124,10 @@ impl Images {
 }
 
 /// Returns once no request has been in progress for `IDLE_MAX`.
-async fn idle(mut under_way: watch::Receiver<u64>) {
+async fn idle(mut in_flight: watch::Receiver<u64>) {
     loop {
-        let is_idle = *under_way.borrow_and_update() == 0;
-        let quiet = tokio::time::timeout(IDLE_MAX, under_way.changed()).await;
+        let is_idle = *in_flight.borrow_and_update() == 0;
+        let quiet = tokio::time::timeout(IDLE_MAX, in_flight.changed()).await;
         if is_idle && quiet.is_err() {
             return;
         }

@@ -33,17 +33,17 @@ pub(crate) struct EngineMonitor {
 
 impl EngineMonitor {
     pub(crate) async fn run(mut self) {
-        let mut answered_at = Instant::now();
+        let mut last_response_at = Instant::now();
         loop {
             let pause = match self.failure().await {
                 None => {
-                    answered_at = Instant::now();
+                    last_response_at = Instant::now();
                     super::update(&self.description, |it| it.engine_outage = None);
                     PING_EVERY
                 }
                 Some(reason) => {
                     let running_tasks = self.running_tasks().await;
-                    if answered_at.elapsed() >= REPORT_AFTER {
+                    if last_response_at.elapsed() >= REPORT_AFTER {
                         self.report(reason, running_tasks);
                     }
                     CHECK_DURING_OUTAGE

@@ -24,13 +24,13 @@ pub(crate) fn services(assignment: &Assignment) -> Services<'_> {
 pub(crate) fn select_backends(
     addresses: Vec<Ipv4Addr>,
     service: &NetworkService,
-    here: NodeId,
+    local_node: NodeId,
 ) -> Vec<Ipv4Addr> {
-    let alike = service
+    let has_equal_weights = service
         .endpoints
         .iter()
         .all(|endpoint| endpoint.weight == 1);
-    if alike && !service.prefer_local {
+    if has_equal_weights && !service.prefer_local {
         return addresses;
     }
     let endpoints: BTreeMap<Ipv4Addr, &NetworkEndpoint> = service
@@ -38,10 +38,14 @@ pub(crate) fn select_backends(
         .iter()
         .map(|endpoint| (endpoint.address, endpoint))
         .collect();
-    let is_here = |address: &Ipv4Addr| endpoints.get(address).is_some_and(|it| it.node == here);
+    let is_local = |address: &Ipv4Addr| {
+        endpoints
+            .get(address)
+            .is_some_and(|it| it.node == local_node)
+    };
     let mut chosen = addresses;
-    if service.prefer_local && chosen.iter().any(is_here) {
-        chosen.retain(is_here);
+    if service.prefer_local && chosen.iter().any(is_local) {
+        chosen.retain(is_local);
     }
     let weight = |address: &Ipv4Addr| {
         let weight = endpoints.get(address).map_or(1, |it| it.weight);

@@ -58,11 +58,11 @@ struct CheckResult {
 }
 
 impl DriftChecker {
-    /// Checks for drift, and repairs it if `mend` is set.
-    pub(crate) async fn examine(&self, mend: bool) -> DriftReport {
+    /// Checks for drift, and repairs it if `repair` is set.
+    pub(crate) async fn examine(&self, repair: bool) -> DriftReport {
         let first = self.check().await;
-        let last = if mend && is_repairable(&first.drift) {
-            Some(self.mend().await)
+        let last = if repair && is_repairable(&first.drift) {
+            Some(self.repair().await)
         } else {
             None
         };
@@ -124,9 +124,9 @@ impl DriftChecker {
     }
 
     /// Triggers a repair and waits for it. Returns the last comparison.
-    async fn mend(&self) -> CheckResult {
+    async fn repair(&self) -> CheckResult {
         let end = Instant::now() + REPAIR_TIMEOUT;
-        self.signals.doubted.notify_one();
+        self.signals.repair_requested.notify_one();
         loop {
             tokio::time::sleep(RECHECK_INTERVAL).await;
             let check = self.check().await;
@@ -218,7 +218,7 @@ fn of_networks(
     found: &[EngineNetwork],
 ) -> Vec<Drift> {
     let part = Part::EngineNetwork.to_string();
-    let there: BTreeSet<NetworkId> = found.iter().filter_map(|it| it.network).collect();
+    let existing: BTreeSet<NetworkId> = found.iter().filter_map(|it| it.network).collect();
     let expected = &engine_networks::ids(assignment) | tracked;
     let overlays = assignment
         .networks
@@ -230,7 +230,7 @@ fn of_networks(
         .map(|it| (it.id, it.name()));
     let missing = overlays
         .chain(local)
-        .filter(|(id, _)| !there.contains(id))
+        .filter(|(id, _)| !existing.contains(id))
         .map(|(_, name)| format!("create the engine's network for {name}"));
     let left_over = found
         .iter()
@@ -288,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn engine_networks_are_compared_by_what_they_carry() {
+    fn engine_networks_are_compared_by_network_id() {
         let assignment = assignment();
         let network = |network, name: &str| EngineNetwork {
             id: "e".to_owned(),
@@ -296,11 +296,11 @@ mod tests {
             network,
         };
         let all = assignment.networks.iter();
-        let mut there: Vec<_> = all.map(|it| network(Some(it.id), "x")).collect();
-        there.push(network(None, "not ours"));
-        assert_eq!(of_networks(&assignment, &BTreeSet::new(), &there), []);
-        there[0] = network(Some(NetworkId::from_bits(77)), "old");
-        let found = of_networks(&assignment, &BTreeSet::new(), &there);
+        let mut existing: Vec<_> = all.map(|it| network(Some(it.id), "x")).collect();
+        existing.push(network(None, "not ours"));
+        assert_eq!(of_networks(&assignment, &BTreeSet::new(), &existing), []);
+        existing[0] = network(Some(NetworkId::from_bits(77)), "old");
+        let found = of_networks(&assignment, &BTreeSet::new(), &existing);
         let what: Vec<&str> = found.iter().map(|it| it.what.as_str()).collect();
         let name = &assignment.networks[0].name;
         let make = format!("create the engine's network for {name}");

@@ -32,7 +32,7 @@ pub(crate) struct EngineNetworks {
     removing: BTreeSet<NetworkId>,
     jobs: JoinSet<Done>,
     /// The earliest time to check for networks that are no longer needed.
-    tidy_at: Option<Instant>,
+    cleanup_at: Option<Instant>,
     listing: bool,
 }
 
@@ -87,7 +87,7 @@ impl EngineNetworks {
             unassigned: BTreeSet::new(),
             removing: BTreeSet::new(),
             jobs: JoinSet::new(),
-            tidy_at: Some(Instant::now()),
+            cleanup_at: Some(Instant::now()),
             listing: false,
         }
     }
@@ -128,11 +128,11 @@ impl EngineNetworks {
         self.unassigned.retain(|id| !assigned.contains(id));
         for (id, _) in self.known.extract_if(.., |id, _| !assigned.contains(id)) {
             self.unassigned.insert(id);
-            self.tidy_at = Some(now);
+            self.cleanup_at = Some(now);
         }
-        if !self.listing && self.tidy_at.is_some_and(|at| at <= now) {
+        if !self.listing && self.cleanup_at.is_some_and(|at| at <= now) {
             self.listing = true;
-            self.tidy_at = None;
+            self.cleanup_at = None;
             let runtime = self.runtime.clone();
             let cluster = self.cluster;
             self.jobs
@@ -179,28 +179,28 @@ impl EngineNetworks {
     /// Verifies every network with the engine again. A network that was present is assumed to stay
     /// present until the engine reports otherwise.
     pub(crate) fn verify_again(&mut self) {
-        let mut asked = Vec::new();
+        let mut requested = Vec::new();
         for tracked in self.known.values_mut() {
             let was_present = matches!(tracked.state, NetworkState::Present);
             if !matches!(tracked.state, NetworkState::InProgress { .. }) {
                 tracked.state = NetworkState::InProgress { was_present };
-                asked.push(tracked.want.clone());
+                requested.push(tracked.want.clone());
             }
         }
-        for want in &asked {
+        for want in &requested {
             self.ensure(want);
         }
     }
 
     /// Schedules an immediate check for networks that are no longer needed.
-    pub(crate) fn tidy(&mut self) {
-        self.tidy_at = Some(Instant::now());
+    pub(crate) fn schedule_cleanup(&mut self) {
+        self.cleanup_at = Some(Instant::now());
     }
 
     /// Retries any pending network removal immediately. Called when a container was removed, which
     /// may have left its network unused.
     pub(crate) fn released(&mut self) {
-        self.tidy_at = self.tidy_at.map(|_| Instant::now());
+        self.cleanup_at = self.cleanup_at.map(|_| Instant::now());
     }
 
     /// Returns the networks that exist in the engine.
@@ -246,8 +246,8 @@ impl EngineNetworks {
                 NetworkState::Failed { until, .. } => Some(*until),
                 _ => None,
             });
-        let tidy = self.tidy_at.filter(|_| !self.listing);
-        engine_networks.chain(tidy).min()
+        let next_cleanup = self.cleanup_at.filter(|_| !self.listing);
+        engine_networks.chain(next_cleanup).min()
     }
 
     /// Waits for an engine call to complete, and records the results of all that have. The caller
@@ -274,7 +274,7 @@ impl EngineNetworks {
                 match result {
                     Ok(found) => self.remove_unwanted(assignment, found),
                     Err(error) => {
-                        self.tidy_at = Some(Instant::now() + RETRY.1);
+                        self.cleanup_at = Some(Instant::now() + RETRY.1);
                         tracing::debug!(%error, "cannot list the engine's networks");
                     }
                 }
@@ -285,16 +285,16 @@ impl EngineNetworks {
                 if let Err(error) = result {
                     // Usually a container still uses the network. That task's worker signals when
                     // the container has been removed.
-                    self.tidy_at = Some(Instant::now() + RETRY.1);
+                    self.cleanup_at = Some(Instant::now() + RETRY.1);
                     tracing::debug!(%error, %network, "cannot remove an engine network yet");
                 }
             }
         }
     }
 
-    fn note_ensured(&mut self, asked: &DesiredNetwork, result: Result<(), RuntimeError>) {
-        let known = self.known.get_mut(&asked.id());
-        let Some(tracked) = known.filter(|tracked| tracked.want == *asked) else {
+    fn note_ensured(&mut self, requested: &DesiredNetwork, result: Result<(), RuntimeError>) {
+        let known = self.known.get_mut(&requested.id());
+        let Some(tracked) = known.filter(|tracked| tracked.want == *requested) else {
             // The network was unassigned or changed during the call.
             return;
         };

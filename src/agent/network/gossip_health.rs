@@ -66,20 +66,24 @@ impl Exclusions {
     pub(crate) fn reachable<T>(
         &self,
         backends: impl Iterator<Item = T>,
-        place: impl Fn(&T) -> (TaskId, NodeId),
+        locate: impl Fn(&T) -> (TaskId, NodeId),
     ) -> Vec<T> {
-        let mut heard = Vec::new();
+        let mut responsive = Vec::new();
         let mut suspected = Vec::new();
         for backend in backends {
-            let (task, node) = place(&backend);
+            let (task, node) = locate(&backend);
             match self.silent.get(&node) {
                 _ if self.dead.contains(&task) => {}
-                None => heard.push(backend),
+                None => responsive.push(backend),
                 Some(PeerFailure::Suspected) => suspected.push(backend),
                 Some(PeerFailure::Gone) => {}
             }
         }
-        if heard.is_empty() { suspected } else { heard }
+        if responsive.is_empty() {
+            suspected
+        } else {
+            responsive
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use swarmr_state::assignment::{AssignedNetwork, Assignment};
 use swarmr_state::objects::tunnel::AssignedTunnel;
 use tokio::time::Instant;
 
-const KEPT_FOR: Duration = Duration::from_secs(20);
+const IDLE_RETENTION: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub(crate) struct IdleNetworks {
@@ -44,7 +44,7 @@ impl IdleNetworks {
         if let Some(previous) = self.previous.replace(assignment.clone()) {
             let left = previous.networks.iter().filter(|it| is_former(&it.id));
             for network in left {
-                let idle = IdleNetwork::new(network, &previous, now + KEPT_FOR);
+                let idle = IdleNetwork::new(network, &previous, now + IDLE_RETENTION);
                 self.networks.insert(network.id, idle);
             }
         }
@@ -161,10 +161,10 @@ mod tests {
         let start = Instant::now();
         let (mut idle, after) = after_leaving(assignment(), start);
         let installed = idle.ids();
-        idle.update(&after, &installed, start + KEPT_FOR / 2);
-        assert_eq!(idle.next_expiry(), Some(start + KEPT_FOR));
+        idle.update(&after, &installed, start + IDLE_RETENTION / 2);
+        assert_eq!(idle.next_expiry(), Some(start + IDLE_RETENTION));
         for _ in 0..2 {
-            idle.update(&after, &installed, start + KEPT_FOR);
+            idle.update(&after, &installed, start + IDLE_RETENTION);
             assert_eq!(idle.next_expiry(), None);
             assert_eq!(*idle.add_to(&after), *after);
         }

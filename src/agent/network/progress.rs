@@ -19,7 +19,7 @@ pub(crate) struct Signals {
     /// A container was removed, so a network may have become unused.
     pub(crate) released: Notify,
     /// A repair was requested: verify everything and recreate what is missing.
-    pub(crate) doubted: Notify,
+    pub(crate) repair_requested: Notify,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

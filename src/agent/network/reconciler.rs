@@ -71,7 +71,7 @@ struct Tables {
     error: Option<String>,
     backoff: Backoff,
     /// When to apply again even if nothing has changed.
-    again_at: Option<Instant>,
+    reapply_at: Option<Instant>,
     /// Assigned networks that conflict with the host, with the reasons.
     refused: BTreeMap<NetworkId, String>,
     idle: IdleNetworks,
@@ -93,7 +93,7 @@ impl NetworkReconciler {
             general_problems: Vec::new(),
             error: None,
             backoff: Backoff::new(RETRY.0, RETRY.1),
-            again_at: None,
+            reapply_at: None,
             refused: BTreeMap::new(),
             idle: IdleNetworks::default(),
             scan: 0,
@@ -117,17 +117,17 @@ impl NetworkReconciler {
                 // Publish early, so that workers can create containers while the data path is being
                 // updated.
                 self.publish(&engine_networks, &tables, assignment, None);
-                let mut out = Exclusions::new(self.statuses.dead(), &gossip, assignment);
-                out.unready = self.statuses.unready();
+                let mut exclusions = Exclusions::new(self.statuses.dead(), &gossip, assignment);
+                exclusions.unready = self.statuses.unready();
                 // The proxy goes first, so that a slow kernel does not keep a dead backend in use.
                 let in_force = tables.in_force.clone();
-                self.proxy.submit(assignment, &out, &in_force);
-                let wanted = self.desired(assignment, &out, &machine, &scan);
+                self.proxy.submit(assignment, &exclusions, &in_force);
+                let wanted = self.desired(assignment, &exclusions, &machine, &scan);
                 let stamp = self
                     .apply(&engine_networks, &mut tables, assignment, wanted)
                     .await;
                 if tables.in_force != in_force {
-                    self.proxy.submit(assignment, &out, &tables.in_force);
+                    self.proxy.submit(assignment, &exclusions, &tables.in_force);
                 }
                 if stamp.is_some() {
                     tables.scan = scan.number;
@@ -137,7 +137,7 @@ impl NetworkReconciler {
             let next_try = engine_networks
                 .next_try()
                 .into_iter()
-                .chain(tables.again_at)
+                .chain(tables.reapply_at)
                 .chain(tables.idle.next_expiry())
                 .min();
             let next_try = next_try.filter(|_| assignment.is_some());
@@ -153,9 +153,9 @@ impl NetworkReconciler {
                 Ok(()) = self.engine.changed() => {}
                 () = self.signals.missing.notified() => engine_networks.verify_again(),
                 () = self.signals.released.notified() => engine_networks.released(),
-                () = self.signals.doubted.notified() => {
+                () = self.signals.repair_requested.notified() => {
                     engine_networks.verify_again();
-                    engine_networks.tidy();
+                    engine_networks.schedule_cleanup();
                     tables.reconcile = tables.wants.is_some();
                 }
                 () = engine_networks.progress(assignment.as_deref()) => {}
@@ -194,7 +194,7 @@ impl NetworkReconciler {
         let engine = self.engine.borrow_and_update().clone();
         if engine.up && engine.epoch != *epoch {
             *epoch = engine.epoch;
-            engine_networks.tidy();
+            engine_networks.schedule_cleanup();
             engine_networks.verify_again();
             tables.reconcile = tables.wants.is_some();
         }
@@ -204,13 +204,13 @@ impl NetworkReconciler {
     fn desired(
         &mut self,
         assignment: &Assignment,
-        out: &Exclusions,
+        exclusions: &Exclusions,
         machine: &NodeDescription,
         scan: &Scan,
     ) -> NetworkWants {
         self.underlay.tunnel_keys = self.keys.borrow_and_update().secrets();
         self.underlay.is_behind_nat = machine.host_network.lacks(assignment.data_path_addr);
-        let mut desired = desired_state(assignment, out, &self.underlay);
+        let mut desired = desired_state(assignment, exclusions, &self.underlay);
         let running = self.statuses.running().into_iter();
         let containers = LocalContainers {
             task_pids: running.map(|(task, it)| (task, it.pid)).collect(),
@@ -233,7 +233,7 @@ impl NetworkReconciler {
         tables.in_force.retain(|network| present.contains(network));
         let unchanged = tables.wants.as_ref() == Some(&wanted);
         let is_retrying = tables.error.is_some() || !tables.problems.is_empty();
-        let due = tables.again_at.is_some_and(|at| at <= Instant::now())
+        let due = tables.reapply_at.is_some_and(|at| at <= Instant::now())
             || !is_retrying && !present.is_subset(&tables.in_force);
         let reconcile = tables.reconcile && !engine_networks.is_verifying();
         if unchanged && !due && !reconcile {
@@ -250,7 +250,7 @@ impl NetworkReconciler {
             }
             Err(error) => {
                 tables.error = Some(error.to_string());
-                tables.again_at = Some(Instant::now() + tables.backoff.pause());
+                tables.reapply_at = Some(Instant::now() + tables.backoff.pause());
                 None
             }
         }
@@ -304,11 +304,11 @@ impl NetworkReconciler {
             // Retry any remaining problem later: for example, another program may release a
             // published port.
             let is_incomplete = !tables.general_problems.is_empty();
-            tables.again_at = is_incomplete.then(|| Instant::now() + RETRY.1);
+            tables.reapply_at = is_incomplete.then(|| Instant::now() + RETRY.1);
             tables.backoff.reset();
         } else {
             // The bridge existed and has disappeared, so have the engine recreate it.
-            tables.again_at = Some(Instant::now() + tables.backoff.pause());
+            tables.reapply_at = Some(Instant::now() + tables.backoff.pause());
             self.signals.missing.notify_one();
         }
     }
@@ -323,7 +323,7 @@ impl NetworkReconciler {
         let mut problems = tables.problems.clone();
         problems.extend(engine_networks.problems());
         problems.extend(tables.refused.clone());
-        self.publish_troubles(tables, &problems);
+        self.publish_problems(tables, &problems);
         let present = engine_networks.present();
         let in_force = tables.in_force.intersection(&present).copied().collect();
         let applied = tables.wants.as_ref().filter(|_| tables.error.is_none());
@@ -344,7 +344,7 @@ impl NetworkReconciler {
         });
     }
 
-    fn publish_troubles(&self, tables: &Tables, problems: &BTreeMap<NetworkId, String>) {
+    fn publish_problems(&self, tables: &Tables, problems: &BTreeMap<NetworkId, String>) {
         let all = problems
             .values()
             .chain(&tables.general_problems)
@@ -360,9 +360,9 @@ impl NetworkReconciler {
 }
 
 /// Stores `next`, and returns whether the value changed.
-fn replace<T: PartialEq>(place: &mut T, next: T) -> bool {
-    let modified = *place != next;
-    *place = next;
+fn replace<T: PartialEq>(target: &mut T, next: T) -> bool {
+    let modified = *target != next;
+    *target = next;
     modified
 }
 

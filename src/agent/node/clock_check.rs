@@ -30,8 +30,13 @@ struct Sample {
 impl ClockCheck {
     /// Records a sample. The request was sent at `asked` and the response arrived at `heard`, both
     /// on the local clock. `there` is the leader's time in the response.
-    pub(crate) fn answered(&mut self, asked: Timestamp, there: Timestamp, received_at: Timestamp) {
-        let round_trip = received_at - asked;
+    pub(crate) fn answered(
+        &mut self,
+        sent_at: Timestamp,
+        leader_time: Timestamp,
+        received_at: Timestamp,
+    ) {
+        let round_trip = received_at - sent_at;
         // The local clock was set back during the request.
         if round_trip < Nanos::ZERO {
             return self.samples.clear();
@@ -39,9 +44,9 @@ impl ClockCheck {
         if self.samples.len() == SAMPLES {
             self.samples.pop_front();
         }
-        let here = asked + Nanos(round_trip.0 / 2);
+        let here = sent_at + Nanos(round_trip.0 / 2);
         self.samples.push_back(Sample {
-            ahead: here - there,
+            ahead: here - leader_time,
             round_trip,
         });
     }
@@ -78,43 +83,51 @@ mod tests {
 
     /// Returns the verdict for samples of (clock offset, round trip) in milliseconds. Any
     /// round-trip time above 100 ms is a delay of the response, not of the request.
-    fn told(answers: &[(i64, i64)], before: Option<Nanos>) -> Option<Nanos> {
+    fn reported_offset(answers: &[(i64, i64)], before: Option<Nanos>) -> Option<Nanos> {
         let mut check = ClockCheck::default();
         for (ahead, round_trip) in answers {
-            let asked = NOON + Nanos::from_millis(*ahead);
-            let there = NOON + Nanos::from_millis((*round_trip).min(100) / 2);
-            check.answered(asked, there, asked + Nanos::from_millis(*round_trip));
+            let sent_at = NOON + Nanos::from_millis(*ahead);
+            let leader_time = NOON + Nanos::from_millis((*round_trip).min(100) / 2);
+            check.answered(
+                sent_at,
+                leader_time,
+                sent_at + Nanos::from_millis(*round_trip),
+            );
         }
         check.verdict(before)
     }
 
     #[test]
     fn clock_offset_comes_from_the_fastest_response() {
-        let ahead = told(
+        let ahead = reported_offset(
             &[(5_000, 20), (5_000, 900), (5_000, 2_000), (5_000, 40)],
             None,
         );
         assert_eq!(ahead, Some(Nanos::from_secs(5)));
-        let behind = told(&[(-3_600_000, 0); 4], None);
+        let behind = reported_offset(&[(-3_600_000, 0); 4], None);
         assert_eq!(behind, Some(Nanos::from_secs(-3_600)));
     }
 
     #[test]
-    fn neither_one_answer_nor_a_slow_network_is_a_clock_that_is_off() {
-        assert_eq!(told(&[(9_000, 1); 3], None), None);
-        assert_eq!(told(&[(0, 30_000); 9], None), None);
-        assert_eq!(told(&[(1_900, 1); 9], None), None);
+    fn single_sample_or_slow_network_is_not_clock_skew() {
+        assert_eq!(reported_offset(&[(9_000, 1); 3], None), None);
+        assert_eq!(reported_offset(&[(0, 30_000); 9], None), None);
+        assert_eq!(reported_offset(&[(1_900, 1); 9], None), None);
     }
 
     #[test]
     fn corrected_clock_recovers_and_small_changes_are_not_reported() {
         let before = Some(Nanos::from_secs(5));
-        assert_eq!(told(&[(5_400, 0); 4], before), before);
+        assert_eq!(reported_offset(&[(5_400, 0); 4], before), before);
         assert_eq!(
-            told(&[(1_500, 0); 4], before),
+            reported_offset(&[(1_500, 0); 4], before),
             Some(Nanos::from_millis(1_500))
         );
-        assert_eq!(told(&[(900, 0); 4], before), None);
-        assert_eq!(told(&[(0, 0); 3], before), before, "not sure yet");
+        assert_eq!(reported_offset(&[(900, 0); 4], before), None);
+        assert_eq!(
+            reported_offset(&[(0, 0); 3], before),
+            before,
+            "not sure yet"
+        );
     }
 }

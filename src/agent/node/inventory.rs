@@ -54,14 +54,14 @@ impl Inventory {
     }
 
     fn devices(&self) -> Vec<Device> {
-        let usual = BUILT_IN_KINDS.map(|(kind, pattern, driver, shared)| DeviceKind {
+        let built_in = BUILT_IN_KINDS.map(|(kind, pattern, driver, shared)| DeviceKind {
             kind: kind.to_owned(),
             pattern: pattern.to_owned(),
             driver: driver.to_owned(),
             shared,
         });
         let mut devices: Vec<Device> = Vec::new();
-        for kind in self.kinds.iter().chain(&usual) {
+        for kind in self.kinds.iter().chain(&built_in) {
             let mut of_kind = found(kind);
             of_kind.retain(|device| devices.iter().all(|known| known.path != device.path));
             // Sort numerically, so that 2 comes before 10.
@@ -75,10 +75,10 @@ impl Inventory {
 /// Returns the device files that match a kind's pattern.
 fn found(kind: &DeviceKind) -> Vec<Device> {
     let path = Path::new(&kind.pattern);
-    let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
+    let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else {
         return Vec::new();
     };
-    let Ok(entries) = fs::read_dir(folder) else {
+    let Ok(entries) = fs::read_dir(dir) else {
         return Vec::new();
     };
     let (start, end) = {
@@ -129,22 +129,22 @@ mod tests {
 
     use super::*;
 
-    fn made_up(folder: &Path, names: &[&str]) {
+    fn create_fake_devices(dir: &Path, names: &[&str]) {
         for name in names {
             // The device numbers of /dev/null.
             let mode = Mode::from_bits_truncate(0o600);
-            mknod(&folder.join(name), SFlag::S_IFCHR, mode, makedev(1, 3)).expect("a device node");
+            mknod(&dir.join(name), SFlag::S_IFCHR, mode, makedev(1, 3)).expect("a device node");
         }
     }
 
     #[test]
-    fn devices_are_found_by_their_nodes() {
-        let folder = tempfile::tempdir().expect("a folder");
-        made_up(folder.path(), &["fake0", "fake10", "fake2", "other"]);
-        fs::write(folder.path().join("fake3"), "no device").expect("a file");
+    fn devices_are_discovered_from_device_files() {
+        let dir = tempfile::tempdir().expect("a folder");
+        create_fake_devices(dir.path(), &["fake0", "fake10", "fake2", "other"]);
+        fs::write(dir.path().join("fake3"), "no device").expect("a file");
         let kind = |kind: &str, pattern: &str, shared| DeviceKind {
             kind: kind.to_owned(),
-            pattern: format!("{}/{pattern}", folder.path().display()),
+            pattern: format!("{}/{pattern}", dir.path().display()),
             driver: String::new(),
             shared,
         };
@@ -172,7 +172,7 @@ mod tests {
             .filter(|device| {
                 device
                     .path
-                    .starts_with(folder.path().to_str().expect("a path"))
+                    .starts_with(dir.path().to_str().expect("a path"))
             })
             .map(|device| (device.kind.as_str(), device.id.as_str(), device.shared))
             .collect();

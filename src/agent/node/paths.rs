@@ -12,16 +12,16 @@ const PATHS_MAX: usize = 256;
 
 /// Returns the paths that do not exist. Paths that cannot be checked are not reported.
 pub(crate) async fn missing(mut paths: Vec<String>) -> Vec<String> {
-    let Ok(place) = PERMITS.try_acquire() else {
+    let Ok(permit) = PERMITS.try_acquire() else {
         return Vec::new();
     };
     paths.truncate(PATHS_MAX);
-    let looking = tokio::task::spawn_blocking(move || {
+    let check = tokio::task::spawn_blocking(move || {
         paths.retain(|path| fs::metadata(path).is_err_and(|it| it.kind() == ErrorKind::NotFound));
-        drop(place);
+        drop(permit);
         paths
     });
-    looking.await.unwrap_or_default()
+    check.await.unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -30,8 +30,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_absent_paths_are_missing() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
         fs::write(path("there"), "").unwrap();
         let asked = vec![path("there"), path("gone"), path("there/below")];
         assert_eq!(missing(asked).await, [path("gone")]);

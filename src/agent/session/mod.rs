@@ -66,7 +66,7 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 const BATCH: usize = 250;
 /// Minimum interval between report messages. Reports that arrive in between are batched, because
 /// managers throttle a node that sends too many messages.
-const GATHER: Duration = Duration::from_millis(10);
+const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The inputs and outputs of a session.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ pub struct SessionConfig {
 }
 
 /// Why a session ended.
-enum End {
+enum SessionEnd {
     Redirected(Option<ManagerAddr>),
     /// The manager could not be dialled.
     Unreachable,
@@ -116,22 +116,22 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
             .or_else(|| choose(&config.managers.borrow(), turn, skipped).cloned());
         let began = Instant::now();
         let end = match &manager {
-            None => End::Lost,
+            None => SessionEnd::Lost,
             Some(manager) => tokio::select! {
                 () = stop.cancelled() => return,
                 end = run_session(&config, manager, deadline) => end,
             },
         };
         match end {
-            End::Unreachable => failed_dials += 1,
+            SessionEnd::Unreachable => failed_dials += 1,
             // The leader may be further away than the manager that named it.
-            End::Redirected(_) => {}
+            SessionEnd::Redirected(_) => {}
             _ => failed_dials = 0,
         }
         if began.elapsed() > RETRY_MAX {
             pause = RETRY_MIN;
         }
-        if let End::Distrusted(why) = &end
+        if let SessionEnd::Distrusted(why) = &end
             && warned.is_none_or(|at| at.elapsed() >= WARN_EVERY)
         {
             warned = Some(Instant::now());
@@ -145,27 +145,27 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
         let wait = match end {
             // This host is a clone of another node. Notify the daemon, which stops everything that
             // runs here under that node's identity.
-            End::Twin(of) => {
+            SessionEnd::Twin(of) => {
                 config.original.send_replace(Some(of));
                 return;
             }
-            End::Redirected(Some(leader))
+            SessionEnd::Redirected(Some(leader))
                 if manager.as_ref() != Some(&leader) && skipped != Some(leader.node) =>
             {
                 next = Some(leader);
                 Duration::ZERO
             }
-            End::Removed => {
+            SessionEnd::Removed => {
                 tracing::error!(
                     "this node was removed from the cluster: run swarmr leave --force on it"
                 );
                 REMOVED_RETRY
             }
-            End::Redirected(_) => {
+            SessionEnd::Redirected(_) => {
                 turn += 1;
                 pause
             }
-            End::Unreachable | End::Lost | End::Distrusted(_) => {
+            SessionEnd::Unreachable | SessionEnd::Lost | SessionEnd::Distrusted(_) => {
                 silent = manager.map(|manager| (manager.node, Instant::now()));
                 turn += 1;
                 pause
@@ -187,13 +187,17 @@ fn choose(managers: &[ManagerAddr], turn: usize, skipped: Option<NodeId>) -> Opt
     others.next().or(managers.first())
 }
 
-async fn run_session(config: &SessionConfig, manager: &ManagerAddr, deadline: Duration) -> End {
+async fn run_session(
+    config: &SessionConfig,
+    manager: &ManagerAddr,
+    deadline: Duration,
+) -> SessionEnd {
     let connection = match dial(&config.pool, manager, deadline).await {
         Ok(connection) => connection,
         Err(end) => return end,
     };
     let Ok(Ok(stream)) = timeout(deadline, connection.open_framed(FRAME_BYTES_MAX)).await else {
-        return End::Lost;
+        return SessionEnd::Lost;
     };
     let (mut sender, receiver) = stream.split();
     let mut advertised = config.addr.clone();
@@ -206,22 +210,26 @@ async fn run_session(config: &SessionConfig, manager: &ManagerAddr, deadline: Du
     // Send every task's status, because an earlier leader may not have committed what it received.
     let unsent = config.agent.full_report().into();
     if send_message(&mut sender, &hello).await.is_none() {
-        return End::Lost;
+        return SessionEnd::Lost;
     }
     tracing::debug!(manager = %manager.node, "session opened");
     tokio::select! {
         end = receive_loop(config, receiver) => end,
-        () = send_loop(config, manager.node, &mut sender, unsent) => End::Lost,
+        () = send_loop(config, manager.node, &mut sender, unsent) => SessionEnd::Lost,
         // Only a session's first message carries this node's address, so a new address needs a new
         // session.
         Ok(()) = advertised.changed() => {
             connection.close("the node's address has changed");
-            End::Redirected(None)
+            SessionEnd::Redirected(None)
         }
     }
 }
 
-async fn dial(pool: &Pool, manager: &ManagerAddr, deadline: Duration) -> Result<Connection, End> {
+async fn dial(
+    pool: &Pool,
+    manager: &ManagerAddr,
+    deadline: Duration,
+) -> Result<Connection, SessionEnd> {
     let node = manager.node;
     let id = manager.node.to_string();
     pool.set_address(&id, manager.addr.as_str());
@@ -231,11 +239,11 @@ async fn dial(pool: &Pool, manager: &ManagerAddr, deadline: Duration) -> Result<
         Err(DialError::Refused {
             code: RefusalCode::NotAdmitted,
             ..
-        }) => Err(End::Removed),
-        Err(error @ DialError::NotTrusted { .. }) => Err(End::Distrusted(in_words(&error))),
+        }) => Err(SessionEnd::Removed),
+        Err(error @ DialError::NotTrusted { .. }) => Err(SessionEnd::Distrusted(in_words(&error))),
         Err(error) => {
             tracing::debug!(manager = %node, %error, "cannot connect to a manager");
-            Err(End::Unreachable)
+            Err(SessionEnd::Unreachable)
         }
     }
 }
@@ -245,20 +253,20 @@ async fn send_message(sender: &mut FramedSender, message: &ToManager) -> Option<
     sender.send(Bytes::from(frame)).await.ok()
 }
 
-async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> End {
+async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> SessionEnd {
     let mut clocks = ClockCheck::default();
     let mut reassembly = Reassembly::default();
     loop {
         let idle = IDLE_TIMEOUT + 4 * receiver.connection().rtt();
         let Ok(Ok(Some(frame))) = timeout(idle, receiver.recv()).await else {
-            return End::Lost;
+            return SessionEnd::Lost;
         };
         match codec::decode::<ToAgent>(&frame) {
             Ok(ToAgent::Heartbeat) => {}
             Ok(ToAgent::MayRun(sent)) => config.agent.answered(Moment(sent)),
-            Ok(ToAgent::Redirect { leader }) => return End::Redirected(leader),
-            Ok(ToAgent::Removed) => return End::Removed,
-            Ok(ToAgent::Twin { of }) => return End::Twin(of),
+            Ok(ToAgent::Redirect { leader }) => return SessionEnd::Redirected(leader),
+            Ok(ToAgent::Removed) => return SessionEnd::Removed,
+            Ok(ToAgent::Twin { of }) => return SessionEnd::Twin(of),
             Ok(ToAgent::Time { asked, now }) => {
                 clocks.answered(asked, now, config.clock.now());
                 config.agent.found(|condition| {
@@ -267,7 +275,7 @@ async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> E
             }
             Ok(ToAgent::Assign(assignment)) => {
                 if !deliver(config, *assignment) {
-                    return End::Lost;
+                    return SessionEnd::Lost;
                 }
             }
             Ok(ToAgent::AssignChunk { bytes, is_last }) => {
@@ -275,14 +283,14 @@ async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> E
                     Ok(None) => {}
                     Ok(Some(assignment)) => {
                         if !deliver(config, assignment) {
-                            return End::Lost;
+                            return SessionEnd::Lost;
                         }
                     }
                     Err(error) => {
                         let error = format!("{error:#}");
                         tracing::warn!(error, "cannot read an assignment; reconnecting");
                         config.agent.record_attempt(RECEIVING, Some(&error));
-                        return End::Lost;
+                        return SessionEnd::Lost;
                     }
                 }
             }
@@ -290,7 +298,7 @@ async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> E
                 tracing::warn!(%error, "cannot decode a message from the leader: upgrade this node");
                 let error = format!("{error}; upgrade this node");
                 config.agent.record_attempt(RECEIVING, Some(&error));
-                return End::Lost;
+                return SessionEnd::Lost;
             }
         }
     }
@@ -337,17 +345,17 @@ async fn send_loop(
 ) {
     let mut applied = config.agent.applied();
     let mut descriptions = config.agent.descriptions();
-    let mut beat = tokio::time::interval(if leader == config.agent.node() {
+    let mut heartbeat = tokio::time::interval(if leader == config.agent.node() {
         HEARTBEAT_OWN
     } else {
         HEARTBEAT
     });
-    beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    heartbeat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut ask = tokio::time::interval(LEASE_INTERVAL);
     ask.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut ask_time = tokio::time::interval(INITIAL_CLOCK_INTERVAL);
-    let mut times_asked = 0;
-    ask_time.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut clock_check_timer = tokio::time::interval(INITIAL_CLOCK_INTERVAL);
+    let mut clock_requests = 0;
+    clock_check_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut calls = config.agent.calls();
     let mut held = config.agent.held_requests();
     let mut transfers = config.agent.volume_service().reports();
@@ -363,7 +371,7 @@ async fn send_loop(
     loop {
         let message = tokio::select! {
             reports = reports_after(&config.agent, gathered), if unsent.is_empty() => {
-                gathered = Instant::now() + GATHER;
+                gathered = Instant::now() + BATCH_INTERVAL;
                 unsent = reports.into();
                 continue;
             }
@@ -401,10 +409,10 @@ async fn send_loop(
             _ = ask.tick(), if config.agent.needs_lease() => {
                 ToManager::MayRun(Moment::now().0)
             }
-            _ = ask_time.tick(), if supports_clock_check(&config.agent) => {
-                times_asked += 1;
-                if times_asked >= SAMPLES_MIN {
-                    ask_time.reset_after(CLOCK_INTERVAL);
+            _ = clock_check_timer.tick(), if supports_clock_check(&config.agent) => {
+                clock_requests += 1;
+                if clock_requests >= SAMPLES_MIN {
+                    clock_check_timer.reset_after(CLOCK_INTERVAL);
                 }
                 ToManager::AskTime(config.clock.now())
             }
@@ -424,7 +432,7 @@ async fn send_loop(
                 ToManager::Called(config.agent.called())
             }
             report = transfers.next() => ToManager::Transfer(report),
-            _ = beat.tick() => ToManager::Heartbeat,
+            _ = heartbeat.tick() => ToManager::Heartbeat,
         };
         if send_message(sender, &message).await.is_none() {
             return;

@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_as_good_as_absent() {
+    fn corrupt_file_is_treated_as_absent() {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = Store::open(dir.path().to_owned(), None).unwrap();
         fs::write(store.dir.join(ASSIGNMENT), [1, 0xff, 3]).unwrap();
@@ -350,9 +350,9 @@ mod tests {
         let keys: TunnelKeys = serde_json::from_value(key).unwrap();
         let mut group = golden::Group::open("agent", golden::Form::Named);
         let written = codec::encode(&records).unwrap();
-        group.hold("tasks", written, again::<PersistedTasks>);
+        group.check_sample("tasks", written, again::<PersistedTasks>);
         let written = codec::encode(&keys).unwrap();
-        group.hold("tunnel", written, again::<TunnelKeys>);
+        group.check_sample("tunnel", written, again::<TunnelKeys>);
         group.finish();
     }
 }

@@ -109,13 +109,13 @@ impl KeyRotator {
     }
 
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let mut look = tokio::time::interval(CHECK_INTERVAL);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticker = tokio::time::interval(CHECK_INTERVAL);
+        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
                 Ok(()) = self.assignment.changed() => {}
-                _ = look.tick() => {}
+                _ = ticker.tick() => {}
             }
             self.renew().await;
         }
@@ -174,14 +174,14 @@ mod tests {
     fn keys_rotate_and_the_previous_one_is_kept_briefly() {
         let first = TunnelKeys::default().at(at(0), &[], || key(1));
         assert_eq!(first.secrets(), [key(1)]);
-        let told = known(&first);
-        assert_eq!(first.at(at(23), &told, || key(2)), first);
-        assert_eq!(first.at(at(-23), &told, || key(2)), first);
+        let published = known(&first);
+        assert_eq!(first.at(at(23), &published, || key(2)), first);
+        assert_eq!(first.at(at(-23), &published, || key(2)), first);
         assert_eq!(
-            first.at(at(-25), &told, || key(2)).secrets(),
+            first.at(at(-25), &published, || key(2)).secrets(),
             [key(2), key(1)]
         );
-        let second = first.at(at(24), &told, || key(2));
+        let second = first.at(at(24), &published, || key(2));
         assert_eq!(second.secrets(), [key(2), key(1)]);
         assert_eq!(second.at(at(24), &known(&second), || key(3)), second);
         let alone = second.at(at(25), &known(&second), || key(3));
@@ -191,11 +191,11 @@ mod tests {
     }
 
     #[test]
-    fn nothing_changes_before_the_managers_know_the_newest() {
+    fn key_rotation_waits_until_managers_know_the_newest_key() {
         let first = TunnelKeys::default().at(at(0), &[], || key(1));
         assert_eq!(first.at(at(99), &[], || key(2)), first);
-        let told = known(&first);
-        let second = first.at(at(24), &told, || key(2));
-        assert_eq!(second.at(at(99), &told, || key(3)), second);
+        let published = known(&first);
+        let second = first.at(at(24), &published, || key(2));
+        assert_eq!(second.at(at(99), &published, || key(3)), second);
     }
 }

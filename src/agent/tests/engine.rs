@@ -28,8 +28,8 @@ pub(crate) struct Engine {
 #[derive(Debug)]
 struct Supervisor {
     _child: Child,
-    orders: ChildStdin,
-    answers: Lines<BufReader<ChildStdout>>,
+    stdin: ChildStdin,
+    replies: Lines<BufReader<ChildStdout>>,
 }
 
 /// Returns the first prerequisite of a test engine that this host lacks.
@@ -100,14 +100,14 @@ impl Engine {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let orders = child.stdin.take().unwrap();
-        let answers = BufReader::new(child.stdout.take().unwrap()).lines();
+        let stdin = child.stdin.take().unwrap();
+        let replies = BufReader::new(child.stdout.take().unwrap()).lines();
         Self {
             dir,
             supervisor: Mutex::new(Supervisor {
                 _child: child,
-                orders,
-                answers,
+                stdin,
+                replies,
             }),
         }
     }
@@ -138,8 +138,8 @@ impl Engine {
     async fn order(&self, order: &str) {
         let mut supervisor = self.supervisor.lock().await;
         let line = format!("{order}\n");
-        supervisor.orders.write_all(line.as_bytes()).await.unwrap();
-        let answer = supervisor.answers.next_line().await.unwrap();
+        supervisor.stdin.write_all(line.as_bytes()).await.unwrap();
+        let answer = supervisor.replies.next_line().await.unwrap();
         assert!(answer.is_some(), "the engine's supervisor ended");
     }
 

@@ -38,10 +38,10 @@ fn file(fixture: &mut Fixture, kind: &str, target: &str, mode: u32, data: &str) 
 }
 
 /// Lists the files below `folder` that contain the canary.
-fn with_canary(folder: &Path) -> String {
+fn with_canary(dir: &Path) -> String {
     let found = std::process::Command::new("grep")
         .args(["-rlF", CANARY])
-        .arg(folder)
+        .arg(dir)
         .output()
         .unwrap();
     String::from_utf8(found.stdout).unwrap()

@@ -16,7 +16,7 @@ use crate::engine;
 use crate::fixture::{Fixture, WAIT, reaches, report_of};
 
 #[tokio::test]
-async fn tasks_run_are_adopted_by_a_new_agent_and_go() {
+async fn tasks_are_started_adopted_and_removed() {
     let engine = engine::engine().await;
     let docker = || Docker::new(&engine.socket());
     let mut fixture = Fixture::new();
@@ -159,7 +159,7 @@ async fn ids(docker: &Docker, fixture: &Fixture) -> BTreeSet<String> {
 }
 
 /// A script that resolves `web0` until it gets an address that responds with "hello".
-const ASK: &str = "until nslookup -type=a web0 127.0.0.11 > /tmp/answer && \
+const CALLER_SCRIPT: &str = "until nslookup -type=a web0 127.0.0.11 > /tmp/answer && \
      address=$(sed -n 's/^Address: *\\(10\\..*\\)/\\1/p' /tmp/answer) && \
      [ \"$(nc -w 3 $address 80 < /dev/null)\" = hello ]; do sleep 0.1; done";
 
@@ -200,7 +200,7 @@ fn a_task_calls_a_service_by_its_name_through_the_nodes_own_tables() {
 async fn call_by_name(fixture: &mut Fixture, network: NetworkId, agent: Agent) {
     let hello = ["/bin/nc", "-ll", "-p", "80", "-e", "/bin/echo", "hello"];
     let web = fixture.service(engine::TOOLS, &hello);
-    let ask = fixture.service(engine::TOOLS, &["/bin/sh", "-c", ASK]);
+    let ask = fixture.service(engine::TOOLS, &["/bin/sh", "-c", CALLER_SCRIPT]);
     let servers = [(); 2].map(|()| fixture.task(web, &[network]));
     agent.assign(fixture.assignment());
     for server in servers {

@@ -43,8 +43,8 @@ fn may_sleep(assignment: &Assignment) -> BTreeMap<IpAddr, TaskId> {
         for attachment in &task.attachments {
             let mut networks = assignment.networks.iter();
             let network = networks.find(|it| it.id == attachment.network);
-            let twin = network.and_then(|it| it.twin(attachment.address));
-            let both = [Some(attachment.address.into()), twin.map(IpAddr::from)];
+            let ipv6 = network.and_then(|it| it.twin(attachment.address));
+            let both = [Some(attachment.address.into()), ipv6.map(IpAddr::from)];
             containers.extend(both.into_iter().flatten().map(|it| (it, task.id)));
         }
     }
@@ -62,7 +62,7 @@ mod tests {
     use crate::network::desired::tests::assignment;
 
     #[test]
-    fn only_tasks_that_may_be_given_up_are_watched() {
+    fn only_scale_to_zero_tasks_are_watched() {
         let mut assignment = assignment();
         assert_eq!(may_sleep(&assignment), BTreeMap::new());
         let mut spec = ServiceSpec::default();

@@ -140,16 +140,16 @@ pub(super) fn steps(ago_s: u64, step_s: u64, start_s: u64) -> Vec<(u64, u64)> {
 /// A ring buffer of the newest samples, indexed by consecutive numbers.
 #[derive(Debug)]
 struct Ring<const N: usize> {
-    most: usize,
+    max_len: usize,
     samples: VecDeque<Sample<N>>,
     /// One past the number of the newest sample.
     next: u64,
 }
 
 impl<const N: usize> Ring<N> {
-    const fn new(most: usize) -> Self {
+    const fn new(max_len: usize) -> Self {
         Self {
-            most,
+            max_len,
             samples: VecDeque::new(),
             next: 0,
         }
@@ -161,7 +161,7 @@ impl<const N: usize> Ring<N> {
     }
 
     fn is_full(&self) -> bool {
-        self.samples.len() == self.most
+        self.samples.len() == self.max_len
     }
 
     fn newest(&self) -> Option<u64> {
@@ -176,7 +176,7 @@ impl<const N: usize> Ring<N> {
             // Fill skipped numbers with unknown samples, but no more than the ring holds: further
             // ones would only evict each other.
             let missed = usize::try_from(number - self.next).unwrap_or(usize::MAX);
-            for _ in 0..missed.min(self.most) {
+            for _ in 0..missed.min(self.max_len) {
                 self.append([UNKNOWN; N]);
             }
         }
@@ -189,8 +189,8 @@ impl<const N: usize> Ring<N> {
         if self.is_full() {
             self.samples.pop_front();
         } else if length == self.samples.capacity() {
-            // Double the capacity as usual, but never beyond `most`.
-            let more = length.max(FIRST).min(self.most - length);
+            // Double the capacity as usual, but never beyond `max_len`.
+            let more = length.max(FIRST).min(self.max_len - length);
             self.samples.reserve_exact(more);
         }
         self.samples.push_back(sample);
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_share_out_the_windows() {
+    fn steps_partition_the_windows() {
         // The history covers 20 s, and 30 s are requested.
         assert_eq!(steps(30, 10, 20), [(0, 1), (1, 3), (3, 5)]);
         assert_eq!(steps(9, 5, 100), [(19, 20), (20, 21)]);
@@ -303,14 +303,14 @@ mod tests {
     }
 
     proptest! {
-        /// A ring holds exactly the newest `most` numbers, whatever gaps there were between pushes.
+        /// A ring holds exactly the newest `max_len` numbers, whatever gaps there were between pushes.
         #[test]
-        fn a_ring_is_a_window_on_all_that_was_pushed(
-            most in 1_usize..20,
+        fn ring_keeps_the_newest_samples(
+            max_len in 1_usize..20,
             first in 0_u64..1000,
             gaps in prop::collection::vec(1_u64..30, 1..60),
         ) {
-            let mut ring = Ring::new(most);
+            let mut ring = Ring::new(max_len);
             let mut model = std::collections::BTreeMap::new();
             let mut number = first;
             for (place, gap) in (1_u16..).zip(&gaps) {
@@ -320,8 +320,8 @@ mod tests {
             }
             let newest = *model.keys().last().unwrap();
             prop_assert_eq!(ring.newest(), Some(newest));
-            prop_assert!(ring.samples.len() <= most && ring.samples.capacity() <= most.max(FIRST));
-            let kept = newest.saturating_sub(most as u64 - 1).max(first);
+            prop_assert!(ring.samples.len() <= max_len && ring.samples.capacity() <= max_len.max(FIRST));
+            let kept = newest.saturating_sub(max_len as u64 - 1).max(first);
             prop_assert_eq!(ring.first(), Some(kept));
             for number in kept..=newest {
                 let there: Vec<u16> = ring.range(number, number + 1).map(|it| it[0]).collect();

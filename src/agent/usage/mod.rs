@@ -221,8 +221,8 @@ impl Meter {
             let running = self.statuses.running();
             let parts = running.chunks(AT_ONCE);
             let pause = WINDOW / u32::try_from(parts.len()).unwrap_or(u32::MAX).max(1);
-            for (place, part) in (0..).zip(parts) {
-                sleep_until(begin + pause * place).await;
+            for (index, part) in (0..).zip(parts) {
+                sleep_until(begin + pause * index).await;
                 self.sample_batch(window, part).await;
             }
             let is_kept = |gauge: &Gauge| window <= gauge.window() + KEPT_WINDOWS;
@@ -281,25 +281,25 @@ impl Meter {
 
     async fn sample_host(&self) {
         let mut windows = self.every(WINDOW);
-        let mut ways_out = Vec::new();
+        let mut known_interfaces = Vec::new();
         loop {
             windows.tick().await;
-            let ways = std::mem::take(&mut ways_out);
+            let interfaces = std::mem::take(&mut known_interfaces);
             let seen = spawn_blocking(move || {
                 let kernel = Kernel::default();
-                let ways = if ways.is_empty() {
+                let interfaces = if interfaces.is_empty() {
                     kernel.ways_out()
                 } else {
-                    ways
+                    interfaces
                 };
-                (kernel.machine(&ways), ways)
+                (kernel.machine(&interfaces), interfaces)
             });
-            let Ok((machine, ways)) = seen.await else {
+            let Ok((machine, interfaces)) = seen.await else {
                 continue;
             };
             // If an interface has disappeared, the next round discovers the interfaces again.
             if machine.counters.received_bytes.is_some() {
-                ways_out = ways;
+                known_interfaces = interfaces;
             }
             let now = Instant::now();
             let window = self.window();
@@ -328,8 +328,8 @@ impl Meter {
             if engine.is_none() {
                 engine = self.runtime.folder().await;
             }
-            let folders = [engine.clone(), Some(self.state_dir.clone())];
-            let seen = spawn_blocking(move || folders.map(|it| it.as_deref().and_then(disk)));
+            let dirs = [engine.clone(), Some(self.state_dir.clone())];
+            let seen = spawn_blocking(move || dirs.map(|it| it.as_deref().and_then(disk)));
             if let Ok([engine, state]) = seen.await {
                 let mut readings = self.readings();
                 readings.engine_disk = engine;
@@ -357,8 +357,8 @@ impl Meter {
 }
 
 /// Returns the usage of the file system that contains `folder`, as `df` reports it.
-fn disk(folder: &Path) -> Option<DiskLoad> {
-    let bytes = Disk::of(folder)?.bytes;
+fn disk(dir: &Path) -> Option<DiskLoad> {
+    let bytes = Disk::of(dir)?.bytes;
     Some(DiskLoad {
         used_bytes: bytes.total - bytes.free,
         total_bytes: bytes.total,
@@ -385,7 +385,7 @@ mod tests {
         let runtime = Arc::new(FakeRuntime::default());
         let driver = Arc::new(FakeNetworkDriver::default());
         let (_assign, assignment) = watch::channel(None);
-        let folder = PathBuf::from("/");
+        let dir = PathBuf::from("/");
         let meter = Meter::new(
             clock.clone(),
             runtime,
@@ -393,7 +393,7 @@ mod tests {
             None,
             statuses,
             assignment,
-            folder,
+            dir,
         );
         let tasks = [(WEB, 1, 5), (WEB, 2, 6), (DB, 1, 100)];
         let counted = tasks.map(|(service, bits, memory_bytes)| {
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_as_full_as_it_is() {
+    fn disk_usage_is_within_its_capacity() {
         let disk = disk(Path::new("/")).unwrap();
         assert!(disk.used_bytes <= disk.total_bytes && disk.total_bytes > 0);
         assert_eq!(super::disk(Path::new("/no/such/folder")), None);

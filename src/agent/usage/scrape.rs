@@ -31,8 +31,8 @@ impl Meter {
         loop {
             rounds.tick().await;
             let targets = self.targets();
-            let asked = futures::stream::iter(targets).map(|target| self.scrape_task(target));
-            let scraped: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
+            let scrapes = futures::stream::iter(targets).map(|target| self.scrape_task(target));
+            let scraped: Vec<_> = scrapes.buffer_unordered(AT_ONCE).collect().await;
             // A failed scrape discards the task's earlier metrics.
             self.readings().told = scraped.into_iter().flatten().collect();
         }
@@ -43,7 +43,7 @@ impl Meter {
             return Vec::new();
         };
         let specs = assignment.specs.iter();
-        let specs = specs.filter(|it| wanted(&it.spec).is_some());
+        let specs = specs.filter(|it| scrape_config(&it.spec).is_some());
         let specs: BTreeMap<_, _> = specs
             .map(|it| ((it.service, it.spec_version), &it.spec))
             .collect();
@@ -64,7 +64,7 @@ impl Meter {
 
     async fn scrape_task(&self, target: ScrapeTarget) -> Option<(TaskId, ScrapedMetrics)> {
         let task = target.task;
-        let (from, metrics) = wanted(&target.spec)?;
+        let (from, metrics) = scrape_config(&target.spec)?;
         match self.runtime.told(&target.container, from).await {
             Ok(text) => {
                 // Copy the previous values, so that the lock is not held while a long response is
@@ -82,7 +82,7 @@ impl Meter {
 }
 
 /// Returns a service's metrics endpoint and the metrics that it scales on.
-fn wanted(spec: &ServiceSpec) -> Option<(&MetricsEndpoint, &[MetricTarget])> {
+fn scrape_config(spec: &ServiceSpec) -> Option<(&MetricsEndpoint, &[MetricTarget])> {
     let autoscale = spec.autoscale()?;
     let from = autoscale.metrics_from.as_ref()?;
     let metrics = autoscale.metrics.as_slice();

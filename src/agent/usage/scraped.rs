@@ -86,12 +86,12 @@ fn sample(line: &str) -> Option<(&str, f64)> {
 fn after_labels(text: &str) -> Option<&str> {
     let mut is_quoted = false;
     let mut is_escaped = false;
-    for (place, char) in text.char_indices() {
+    for (index, char) in text.char_indices() {
         match char {
             _ if is_escaped => is_escaped = false,
             '\\' => is_escaped = true,
             '"' => is_quoted = !is_quoted,
-            '}' if !is_quoted => return text.get(place + 1..),
+            '}' if !is_quoted => return text.get(index + 1..),
             _ => {}
         }
     }

@@ -155,7 +155,7 @@ impl Volumes {
         allowed: Option<&[VolumeUser]>,
         manager: &Manager,
     ) -> Result<(), ArchiveError> {
-        self.check_quiet(name, allowed).await?;
+        self.check_no_new_users(name, allowed).await?;
         let directory = File::open(&root)?;
         let writer = manager.writer.clone().lock_owned().await;
         let last = blocking::run(move |waiter| {
@@ -174,11 +174,11 @@ impl Volumes {
                 "volume {name} was removed during the backup"
             )));
         }
-        self.check_quiet(name, allowed).await?;
+        self.check_no_new_users(name, allowed).await?;
         Ok(manager.send(&ArchiveMessage::Data(last)).await?)
     }
 
-    async fn check_quiet(
+    async fn check_no_new_users(
         &self,
         name: &str,
         allowed: Option<&[VolumeUser]>,
@@ -220,7 +220,9 @@ impl Volumes {
             _ => check_stoppable(name, &running)?,
         }
         if let Some(root) = self.replaceable(name, force).await? {
-            return self.restore_beside(root, name, force, claim, manager).await;
+            return self
+                .restore_via_staging(root, name, force, claim, manager)
+                .await;
         }
         // Tasks that wait for the volume would start as soon as it exists, so it is created last.
         // Until then the files are in a temporary volume, whose name of 64 hex digits marks it as
@@ -232,7 +234,7 @@ impl Volumes {
             .await?;
         let result = match data_directory(&created) {
             Ok(root) => {
-                self.restore_beside(root, name, force, claim.clone(), manager)
+                self.restore_via_staging(root, name, force, claim.clone(), manager)
                     .await
             }
             Err(reason) => Err(reason.into()),
@@ -261,7 +263,7 @@ impl Volumes {
 
     /// Extracts the archive into a directory next to `root`, and then atomically exchanges that
     /// directory with the volume's.
-    async fn restore_beside(
+    async fn restore_via_staging(
         &self,
         root: PathBuf,
         name: &str,

@@ -24,7 +24,7 @@ use crate::task::record::TaskRecord;
 struct Node {
     volumes: Arc<Volumes>,
     engine: FakeRuntime,
-    door: Endpoint,
+    endpoint: Endpoint,
     directory: tempfile::TempDir,
 }
 
@@ -40,7 +40,7 @@ fn nodes<const COUNT: usize>() -> [Node; COUNT] {
         let chain = ca.issue(&csr, &id.to_string(), Role::Worker, &cluster, day, now);
         let identity = NodeIdentity::from_pem(&chain.unwrap(), key, ca.root_pem()).unwrap();
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let door = Endpoint::bind(loopback, Credentials::new(identity).unwrap()).unwrap();
+        let endpoint = Endpoint::bind(loopback, Credentials::new(identity).unwrap()).unwrap();
         let engine = FakeRuntime::default();
         let directory = tempfile::tempdir().unwrap();
         let volumes = Arc::new(Volumes::new(
@@ -48,19 +48,20 @@ fn nodes<const COUNT: usize>() -> [Node; COUNT] {
             RetainedLogs::for_tests(Arc::new(engine.clone()), directory.path()),
             TaskStatusTable::new(id, BTreeMap::new()),
             Arc::new(swarmr_io::clock::SystemClock),
-            Some(Pool::new(&door, PoolOptions::default())),
+            Some(Pool::new(&endpoint, PoolOptions::default())),
             directory.path().to_owned(),
             CancellationToken::new(),
         ));
         tokio::spawn(volumes.clone().receive_transfers());
         let serving = volumes.clone();
         let serve = move |connection| serving.clone().serve_transfers(connection);
-        door.serve(Router::new().route(VOLUME, Access::Node, serve))
+        endpoint
+            .serve(Router::new().route(VOLUME, Access::Node, serve))
             .unwrap();
         Node {
             volumes,
             engine,
-            door,
+            endpoint,
             directory,
         }
     })
@@ -136,7 +137,7 @@ fn transfer(source: &Node, target: &Node, pass: Option<Pass>) -> [AssignedTransf
         volume: "data".to_owned(),
         id: 7,
         source: source.volumes.node,
-        source_addr: source.door.local_addr().unwrap().to_string(),
+        source_addr: source.endpoint.local_addr().unwrap().to_string(),
         target: target.volumes.node,
         pass,
         images: Vec::new(),

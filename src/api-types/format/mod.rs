@@ -52,17 +52,17 @@ pub fn familiar_image(image: &str) -> &str {
 /// Formats bytes as Docker formats limits: `512MiB`, `1.5GiB`.
 pub fn size(bytes: i64) -> String {
     // Four significant digits.
-    written(bytes, |whole_digits| 4_usize.saturating_sub(whole_digits))
+    format_size(bytes, |whole_digits| 4_usize.saturating_sub(whole_digits))
 }
 
 /// Formats a fluctuating byte measurement with less precision: `4.2KiB`, `118MiB`.
 pub(crate) fn rough_size(bytes: i64) -> String {
-    written(bytes, |whole_digits| usize::from(whole_digits < 3))
+    format_size(bytes, |whole_digits| usize::from(whole_digits < 3))
 }
 
 /// Formats bytes without trailing zeros. `decimals` maps the number of integer digits to the number
 /// of decimal places.
-fn written(bytes: i64, decimals: impl Fn(usize) -> usize) -> String {
+fn format_size(bytes: i64, decimals: impl Fn(usize) -> usize) -> String {
     let mut value = bytes as f64;
     let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
     let mut unit = 0;

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_follows_the_use() {
+    fn quota_usage_is_formatted_with_its_limit() {
         let tasks = |limit| QuotaUsage {
             resource: QuotaResource::Tasks,
             used: 3,

@@ -59,25 +59,25 @@ pub fn format_explanation(explanation: &Explanation) -> String {
 }
 
 /// Formats a dry run, one line per step.
-pub fn format_dry_run(rehearsal: &DryRun) -> String {
+pub fn format_dry_run(dry_run: &DryRun) -> String {
     let mut lines = Vec::new();
-    for step in &rehearsal.steps {
+    for step in &dry_run.steps {
         let seconds = step.after.0 / 1_000_000_000;
         lines.push(format!("+{seconds:<5} {}", format_step(step)));
     }
-    if rehearsal.steps.is_empty() {
+    if dry_run.steps.is_empty() {
         lines.push("no tasks would be started or stopped".to_owned());
     }
-    if rehearsal.cut_short {
+    if dry_run.cut_short {
         lines.push("(further steps omitted)".to_owned());
     }
-    for waiting in &rehearsal.waiting {
+    for waiting in &dry_run.waiting {
         lines.push(format!(
             "{} would remain pending: {}",
             waiting.task, waiting.reason
         ));
     }
-    for warning in &rehearsal.warnings {
+    for warning in &dry_run.warnings {
         lines.push(format!("warning: {warning}"));
     }
     join_escaped(&lines)
@@ -117,7 +117,7 @@ mod tests {
     use crate::planning::{FilterFailure, NodeVerdict, StillWaiting, WaitingTasks};
 
     #[test]
-    fn an_explanation_names_each_node_and_what_helps() {
+    fn explanation_lists_nodes_and_suggestions() {
         let obstacle = |reason: &str| FilterFailure {
             filter: "x".to_owned(),
             reason: reason.to_owned(),
@@ -170,7 +170,7 @@ mod tests {
             node: node.to_owned(),
             message: message.to_owned(),
         };
-        let rehearsal = DryRun {
+        let dry_run = DryRun {
             steps: vec![
                 step(0, "make", "", ""),
                 step(0, "place", "n1", ""),
@@ -184,7 +184,7 @@ mod tests {
             warnings: Vec::new(),
         };
         assert_eq!(
-            format_dry_run(&rehearsal),
+            format_dry_run(&dry_run),
             "+0     web.1    create web:2\n\
              +0     web.1    place  web:2 on n1\n\
              +12    update completed\n\

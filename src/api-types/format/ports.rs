@@ -74,7 +74,7 @@ mod tests {
         let ports: Vec<PortConfig> = ["8001:81", "53:53/udp", "8000:80", "8002:82", "9000:80"]
             .iter()
             .flat_map(|text| swarmr_spec::parse::port(text).unwrap().0)
-            .map(|asked| asked.port)
+            .map(|requested| requested.port)
             .collect();
         let published = |ports: &[PortConfig], mode| published(ports, mode, |_| &[]);
         assert_eq!(
@@ -84,7 +84,7 @@ mod tests {
         assert_eq!(published(&ports, PublishMode::Host), "");
     }
     #[test]
-    fn a_port_at_some_addresses_only_is_shown_with_them() {
+    fn port_is_shown_with_its_host_ips() {
         let at = ["192.0.2.5".parse().unwrap(), "::1".parse().unwrap()];
         let port = |published_port| PortConfig {
             target_port: 80,

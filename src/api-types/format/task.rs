@@ -8,10 +8,10 @@ use crate::task::{PreviousContainer, TaskContainerState, TaskContainerStatus};
 /// Formats the ready and the total number of long-running containers: `1/2`.
 pub fn readiness(task: &Task) -> String {
     let containers = task.containers().iter();
-    let lasting = containers.filter(|it| it.role != ContainerRole::Init);
-    match lasting.clone().count() {
+    let non_init = containers.filter(|it| it.role != ContainerRole::Init);
+    match non_init.clone().count() {
         0 => format!("{}/1", u8::from(task.is_ready())),
-        total => format!("{}/{total}", lasting.filter(|it| it.ready).count()),
+        total => format!("{}/{total}", non_init.filter(|it| it.ready).count()),
     }
 }
 

@@ -185,13 +185,13 @@ mod tests {
 
     use super::*;
 
-    fn least(method: &str, path: &str) -> ClientRole {
+    fn min_role(method: &str, path: &str) -> ClientRole {
         let parts: Vec<&str> = path.split('/').skip(1).collect();
         rule(method, &parts).map_or(Admin, |(_, _, role, _)| *role)
     }
 
     #[test]
-    fn paths_find_their_lines() {
+    fn paths_resolve_to_their_required_role() {
         for (method, path, role) in [
             ("GET", "/services/web", Viewer),
             ("POST", "/services/create", Operator),
@@ -214,20 +214,20 @@ mod tests {
             ("GET", "/", Admin),
             ("GET", "/no/such/page", Admin),
         ] {
-            assert_eq!(least(method, path), role, "{method} {path}");
+            assert_eq!(min_role(method, path), role, "{method} {path}");
         }
     }
 
     #[test]
-    fn no_line_hides_another_with_a_different_answer() {
-        for (place, (method, path, role, look)) in rules().enumerate() {
+    fn no_rule_shadows_a_different_rule() {
+        for (index, (method, path, role, body_check)) in rules().enumerate() {
             let example = path.replace("{..}", "a/b").replace("{}", "a");
             let parts: Vec<&str> = example.split('/').skip(1).collect();
             let found = rule(method, &parts).unwrap();
             assert_eq!(
                 (found.2, found.3),
-                (*role, *look),
-                "line {place}: {method} {path}"
+                (*role, *body_check),
+                "line {index}: {method} {path}"
             );
         }
     }
@@ -252,7 +252,7 @@ mod tests {
     proptest! {
         /// A path with an ambiguous segment requires the admin role.
         #[test]
-        fn no_path_is_read_in_two_ways(before in "[a-z]{0,3}", odd in "[/\\\\\0]", after in "[a-z.]{0,3}") {
+        fn ambiguous_path_segments_match_no_rule(before in "[a-z]{0,3}", odd in "[/\\\\\0]", after in "[a-z.]{0,3}") {
             let part = format!("{before}{odd}{after}");
             prop_assert!(rule("GET", &["containers", &part, "json"]).is_none());
             prop_assert!(rule("GET", &["images", "a", &part, "json"]).is_none());

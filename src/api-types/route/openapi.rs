@@ -49,8 +49,8 @@ pub fn document(api_version: &str) -> Value {
         let route = &request.route;
         let operation = match endpoint.describe() {
             _ if *route == Route::Unknown => continue,
-            operation if route.proposes() => operation.changes_the_cluster(),
-            operation if route.shows_state() => operation.shows_the_cluster(),
+            operation if route.proposes() => operation.with_idempotency_key(),
+            operation if route.shows_state() => operation.with_stale_parameter(),
             operation => operation,
         };
         let path = paths.entry(request.template()).or_insert_with(|| json!({}));

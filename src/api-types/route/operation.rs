@@ -20,7 +20,7 @@ pub struct Operation {
     headers: Vec<Parameter>,
     body: Option<Body>,
     status: StatusCode,
-    answer: Content,
+    response: Content,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -55,7 +55,7 @@ pub(super) const fn summary(summary: &'static str) -> Operation {
         headers: Vec::new(),
         body: None,
         status: StatusCode::OK,
-        answer: Content::Nothing,
+        response: Content::Nothing,
     }
 }
 
@@ -66,7 +66,7 @@ impl Operation {
     /// Creates an operation that is forwarded to the engine, which determines the response.
     pub(super) fn of_engine() -> Self {
         Self {
-            answer: Content::Any,
+            response: Content::Any,
             ..summary("Forwarded to the engine. See the Docker Engine API reference.")
         }
     }
@@ -95,14 +95,14 @@ impl Operation {
 
     pub(super) fn returns<T: JsonSchema>(self) -> Self {
         Self {
-            answer: Content::Json(SchemaGenerator::subschema_for::<T>),
+            response: Content::Json(SchemaGenerator::subschema_for::<T>),
             ..self
         }
     }
 
     pub(super) fn streams(self, types: &'static [&'static str]) -> Self {
         Self {
-            answer: Content::Other(types),
+            response: Content::Other(types),
             ..self
         }
     }
@@ -188,7 +188,7 @@ impl Operation {
     }
 
     /// Adds the idempotency key header that cluster writes accept.
-    pub(super) fn changes_the_cluster(mut self) -> Self {
+    pub(super) fn with_idempotency_key(mut self) -> Self {
         self.headers.push(Parameter {
             name: IDEMPOTENCY_KEY,
             description: "A unique key chosen by the client. A write that is retried with the same key is applied once.",
@@ -200,7 +200,7 @@ impl Operation {
     }
 
     /// Adds the `stale` parameter that reads of the cluster's state accept.
-    pub(super) fn shows_the_cluster(self) -> Self {
+    pub(super) fn with_stale_parameter(self) -> Self {
         self.flag(
             "stale",
             "Read this manager's local state without contacting the leader. The x-swarmr-age header gives its maximum \
@@ -245,7 +245,7 @@ impl Operation {
             };
             operation["requestBody"] = json!({"required": true, "content": content});
         }
-        if matches!(self.answer, Content::Any) {
+        if matches!(self.response, Content::Any) {
             operation["x-swarmr-engine"] = json!(true);
             if matches!(request.method, "POST" | "PUT") {
                 operation["requestBody"] = json!({"content": {"*/*": {}}});
@@ -255,7 +255,7 @@ impl Operation {
     }
 
     fn responses(&self, request: &Request, schemas: &mut SchemaGenerator) -> Value {
-        let content = match &self.answer {
+        let content = match &self.response {
             Content::Any => {
                 return json!({"default": {"description": "The engine's response.", "content": {"*/*": {}}}});
             }
@@ -301,10 +301,10 @@ impl Operation {
 }
 
 impl Parameter {
-    fn render(&self, place: &str) -> Value {
+    fn render(&self, location: &str) -> Value {
         json!({
             "name": self.name,
-            "in": place,
+            "in": location,
             "required": self.is_required,
             "description": self.description,
             "schema": self.schema,

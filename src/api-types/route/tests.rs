@@ -2,7 +2,7 @@ use super::examples::EXAMPLES;
 use super::*;
 
 #[test]
-fn each_path_is_ours_the_engines_or_nobodys() {
+fn paths_route_to_swarmr_the_engine_or_nowhere() {
     for (method, path, wanted) in [
         (Method::HEAD, "/_ping", Route::Ping),
         (Method::GET, "/services", Route::ServiceList),
@@ -110,7 +110,7 @@ const OTHERS: &[&str] = &[
 ];
 
 #[test]
-fn every_change_can_be_named() {
+fn every_write_route_is_a_proposal() {
     for (method, path) in EXAMPLES {
         let route = route(&method.parse().unwrap(), path);
         let reads = matches!(*method, "GET" | "HEAD");

@@ -82,7 +82,7 @@ pub(crate) async fn run(context: &Context, args: AuditArgs) -> Result<(), Failur
 fn row(record: &AuditRecord) -> Data {
     let version = record.version.map(|version| version.to_string());
     let result = match &record.refused {
-        Some(why) => format!("refused: {why}"),
+        Some(reason) => format!("refused: {reason}"),
         None => "done".to_owned(),
     };
     format::row([

@@ -15,8 +15,8 @@ use tokio_util::io::ReaderStream;
 
 use super::cluster::init::AddressFlags;
 use crate::connect::context::Context;
-use crate::connect::global::Global;
 use crate::connect::input;
+use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
 use crate::host::check::Expected;
 use crate::host::launch;
@@ -166,8 +166,8 @@ async fn create(context: &Context, args: &CreateArgs) -> Result<(), Failure> {
 
 /// Returns whether both files exist and are in the same directory.
 fn in_same_directory(one: &Path, other: &Path) -> bool {
-    let folder = |file: &Path| Some(fs::canonicalize(file).ok()?.parent()?.to_owned());
-    folder(one).is_some_and(|it| folder(other) == Some(it))
+    let dir = |file: &Path| Some(fs::canonicalize(file).ok()?.parent()?.to_owned());
+    dir(one).is_some_and(|it| dir(other) == Some(it))
 }
 
 pub(crate) async fn restore(

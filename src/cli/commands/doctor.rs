@@ -6,7 +6,7 @@ use clap::Args;
 use swarmr_api_types::doctor::NodeReport;
 
 use crate::connect::context::Context;
-use crate::connect::examination::{Examination, examine, name};
+use crate::connect::examination::{DoctorReport, name, run_doctor};
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format, safe_writeln, table};
 
@@ -21,13 +21,13 @@ pub(crate) struct DoctorArgs {
 }
 
 pub(crate) async fn run(context: &Context, args: DoctorArgs) -> Result<(), Failure> {
-    let Examination { json, nodes } = examine(context, !args.dry_run).await?;
+    let DoctorReport { json, nodes } = run_doctor(context, !args.dry_run).await?;
     match args.format {
         Some(_) => context.print(&SafeText::exact(format!(
             "{}\n",
             String::from_utf8_lossy(&json).trim()
         )))?,
-        None => context.print(&screen(&nodes))?,
+        None => context.print(&render_report(&nodes))?,
     }
     verdict(&nodes)
 }
@@ -49,31 +49,31 @@ fn verdict(nodes: &[NodeReport]) -> Result<(), Failure> {
     Err(failure.next("\"swarmr network doctor\" without --dry-run repairs differences; \"swarmr status\" shows other problems."))
 }
 
-fn screen(nodes: &[NodeReport]) -> SafeText {
+fn render_report(nodes: &[NodeReport]) -> SafeText {
     SafeText::build(|text| {
         text.push(&table::align(&rows(nodes)));
-        let encrypting = encrypting(nodes);
-        if !encrypting.is_empty() {
+        let nodes_by_encryption = nodes_by_encryption(nodes);
+        if !nodes_by_encryption.is_empty() {
             text.push_line("");
         }
-        for (way, names) in encrypting {
+        for (method, names) in nodes_by_encryption {
             safe_writeln!(
                 text,
                 "Networks are encrypted {} on {}",
-                way,
+                method,
                 names.join(", ")
             );
         }
-        let mended = nodes.iter().flat_map(|node| {
-            let mended = node.examination.mended.iter();
-            mended.map(move |it| (node, it))
+        let repairs = nodes.iter().flat_map(|node| {
+            let repairs = node.examination.mended.iter();
+            repairs.map(move |it| (node, it))
         });
-        for (number, (node, mended)) in mended.enumerate() {
+        for (number, (node, repairs)) in repairs.enumerate() {
             if number == 0 {
                 safe_writeln!(text, "\nRecent automatic repairs");
             }
-            let at = mended.at;
-            let drift = &mended.drift;
+            let at = repairs.at;
+            let drift = &repairs.drift;
             safe_writeln!(
                 text,
                 "  {}  {}  {}: {}",
@@ -87,15 +87,18 @@ fn screen(nodes: &[NodeReport]) -> SafeText {
 }
 
 /// Groups the nodes that encrypt networks by their encryption method.
-fn encrypting(nodes: &[NodeReport]) -> BTreeMap<&str, Vec<&str>> {
-    let mut ways = BTreeMap::new();
+fn nodes_by_encryption(nodes: &[NodeReport]) -> BTreeMap<&str, Vec<&str>> {
+    let mut by_method = BTreeMap::new();
     for node in nodes {
-        let way = node.examination.encryption.as_str();
-        if !way.is_empty() {
-            ways.entry(way).or_insert_with(Vec::new).push(name(node));
+        let method = node.examination.encryption.as_str();
+        if !method.is_empty() {
+            by_method
+                .entry(method)
+                .or_insert_with(Vec::new)
+                .push(name(node));
         }
     }
-    ways
+    by_method
 }
 
 fn rows(nodes: &[NodeReport]) -> Vec<SafeText> {
@@ -164,7 +167,7 @@ mod tests {
 
     #[test]
     fn encryption_method_is_shown_where_used() {
-        let message = screen(&nodes());
+        let message = render_report(&nodes());
         let last = message.lines().last().unwrap();
         assert_eq!(last, "Networks are encrypted by the kernel on two");
     }
@@ -196,7 +199,7 @@ mod tests {
             {"At": "2026-11-24T10:00:00Z", "Part": "rules", "What": "restore backends"}
         ]}))
         .unwrap();
-        let message = screen(&nodes);
+        let message = render_report(&nodes);
         let line = message.lines().last().unwrap();
         assert!(line.starts_with("  2026-11-24T10:00:00"), "{line}");
         assert!(line.ends_with("two  rules: restore backends"), "{line}");

@@ -125,14 +125,14 @@ fn is_in_scope(event: &Event, scope: &Scope) -> bool {
 
 impl Style {
     fn write(&self, line: &[u8]) -> Result<SafeText, Failure> {
-        let unclear = |error| Failure::error(format!("cannot decode an event: {error}"));
+        let decode_error = |error| Failure::error(format!("cannot decode an event: {error}"));
         match self {
             Self::Text => serde_json::from_slice(line)
                 .map(|event| format_event(&event).to_output())
-                .map_err(unclear),
+                .map_err(decode_error),
             Self::Json => Ok(SafeText::exact(String::from_utf8_lossy(line))),
             Self::Template(template) => {
-                let event: Data = serde_json::from_slice(line).map_err(unclear)?;
+                let event: Data = serde_json::from_slice(line).map_err(decode_error)?;
                 Ok(SafeText::exact(
                     template.render_object(&event, "Event")? + "\n",
                 ))

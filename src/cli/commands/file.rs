@@ -282,8 +282,8 @@ fn rows(mut files: Vec<File>, now: Timestamp) -> Vec<Data> {
                 ("ID", file.id.clone().into()),
                 ("Name", file.spec.name.clone().into()),
                 ("Driver", String::new().into()),
-                ("CreatedAt", aged(file.meta.created_at, now).into()),
-                ("UpdatedAt", aged(file.meta.updated_at, now).into()),
+                ("CreatedAt", format_age(file.meta.created_at, now).into()),
+                ("UpdatedAt", format_age(file.meta.updated_at, now).into()),
                 (LABEL, (&file.spec.labels).into()),
                 ("Labels", labels.join(",").into()),
             ])
@@ -292,7 +292,7 @@ fn rows(mut files: Vec<File>, now: Timestamp) -> Vec<Data> {
 }
 
 /// Formats an age as task tables do, except that Docker keeps the first letter capitalized here.
-fn aged(then: Timestamp, now: Timestamp) -> String {
+fn format_age(then: Timestamp, now: Timestamp) -> String {
     format!("{} ago", age::in_words(now - then))
 }
 
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_config_is_shown_for_people_with_its_data() {
+    fn config_is_pretty_printed_with_its_data() {
         assert_eq!(
             pretty(Kind::Config, &config()),
             "ID:\t\t\t5z311640rt0bf3ahg7k6zec2d\nName:\t\t\tsite\nLabels:\n - a=b\n\

@@ -5,7 +5,7 @@ use swarmr_api_types::format::namespace::grants;
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 
-use super::client::RoleWord;
+use super::client::RoleArg;
 use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
@@ -20,7 +20,7 @@ impl GrantFlags {
     /// Returns the role in each namespace, and the role to send: the highest of those, or else `role`.
     pub(super) fn roles(
         &self,
-        role: Option<RoleWord>,
+        role: Option<RoleArg>,
     ) -> Result<(Option<ClientRole>, NamespaceRoles), Failure> {
         let mut roles = NamespaceRoles::default();
         let role = role.map(ClientRole::from);
@@ -47,7 +47,7 @@ impl GrantFlags {
     /// Like [`Self::roles`], for a new client or user, which needs a role.
     pub(super) fn required_roles(
         &self,
-        role: Option<RoleWord>,
+        role: Option<RoleArg>,
     ) -> Result<(ClientRole, NamespaceRoles), Failure> {
         let (role, roles) = self.roles(role)?;
         let role = role.ok_or_else(|| Failure::usage("specify --role or --grant"))?;

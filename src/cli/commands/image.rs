@@ -138,12 +138,12 @@ fn loaded(reply: &[u8]) -> Result<SafeText, Failure> {
 
 async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
     let list: ImageList = context.get(&["swarmr", "v1", "images"], &[]).await?;
-    let wanted = ListOptions {
+    let options = ListOptions {
         format: args.format.as_deref(),
         quiet: args.quiet,
     };
     let rows = rows(list.images, context.now());
-    context.print(&format::list(COLUMNS, &rows, wanted)?)?;
+    context.print(&format::list(COLUMNS, &rows, options)?)?;
     for NodeError { hostname, error } in &list.errors {
         context.say(&format!(
             "warning: cannot list the images on node {hostname}: {error}"
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn images_are_listed_with_those_who_have_them() {
+    fn images_are_listed_with_their_nodes() {
         let image = |name: &str, nodes: &[&str]| Image {
             id: format!("sha256:{}", "0a".repeat(32)),
             name: name.to_owned(),

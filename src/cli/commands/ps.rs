@@ -19,7 +19,7 @@ use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
 use crate::output::template::LABEL;
 use crate::output::{capitalised, familiar_image, short_id, truncate_words, word};
-use crate::progress::trouble;
+use crate::progress::task_error;
 
 /// Width of the STATUS column, in characters.
 const STATUS_WIDTH: usize = 50;
@@ -96,7 +96,7 @@ pub(crate) async fn run(context: &Context, args: &PsArgs) -> Result<(), Failure>
         names: Names::new(&services, &nodes),
         services: services.iter().map(|it| (it.id, it)).collect(),
         urls,
-        whole: args.no_trunc,
+        no_trunc: args.no_trunc,
         now: context.now(),
     };
     tasks.sort_by_key(|task| Reverse(task.meta.created_at));
@@ -186,7 +186,7 @@ fn status(task: &Task, now: Timestamp) -> String {
         _ if has_status(task, "restarting") => "Restarting".to_owned(),
         _ => capitalised(&state),
     };
-    match trouble(task) {
+    match task_error(task) {
         "" => summary,
         error => format!("{summary}: {}", cause_first(error)),
     }
@@ -197,7 +197,7 @@ struct Table<'a> {
     services: BTreeMap<ServiceId, &'a Service>,
     urls: BTreeMap<ServiceId, Vec<String>>,
     /// Whether IDs, images and reasons are printed in full.
-    whole: bool,
+    no_trunc: bool,
     now: Timestamp,
 }
 
@@ -205,10 +205,10 @@ impl Table<'_> {
     fn row(&self, name: &str, task: &Task) -> Data {
         let container = &task.spec.container_spec;
         let service = self.services.get(&task.service_id).copied();
-        let id = |id: &str| Data::from(if self.whole { id } else { short_id(id) });
+        let id = |id: &str| Data::from(if self.no_trunc { id } else { short_id(id) });
         let mut image = container.image.as_str();
         let mut status = status(task, self.now);
-        if !self.whole {
+        if !self.no_trunc {
             image = familiar_image(image);
             status = truncate_words(&status, STATUS_WIDTH).into_owned();
         }

@@ -38,10 +38,10 @@ pub(crate) async fn run(context: &Context, args: StatusArgs) -> Result<(), Failu
 }
 
 fn screen(report: &StatusReport) -> SafeText {
-    SafeText::build(|text| write_screen(text, report))
+    SafeText::build(|text| write_status(text, report))
 }
 
-fn write_screen(text: &mut SafeText, report: &StatusReport) {
+fn write_status(text: &mut SafeText, report: &StatusReport) {
     if matches!(report.role.as_str(), "locked" | "twin") {
         write_problems(text, report);
         return;

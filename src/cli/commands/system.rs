@@ -26,12 +26,12 @@ pub(crate) struct VersionArgs {
 pub(crate) async fn info(context: &Context, args: InfoArgs) -> Result<(), Failure> {
     let info: Data = context.get(&["info"], &[]).await?;
     match args.format.as_deref() {
-        Some(format) => context.print(&formatted(&info, "Info", format)?),
-        None => context.print(&info_screen(&info, &context.swarm_info().await?)),
+        Some(format) => context.print(&render_template(&info, "Info", format)?),
+        None => context.print(&render_info(&info, &context.swarm_info().await?)),
     }
 }
 
-fn formatted(data: &Data, go_type: &str, format: &str) -> Result<SafeText, Failure> {
+fn render_template(data: &Data, go_type: &str, format: &str) -> Result<SafeText, Failure> {
     let template = match format {
         "json" => "{{json .}}",
         template => template,
@@ -40,7 +40,7 @@ fn formatted(data: &Data, go_type: &str, format: &str) -> Result<SafeText, Failu
     Ok(SafeText::exact(text + "\n"))
 }
 
-fn info_screen(info: &Data, swarm: &SwarmInfo) -> SafeText {
+fn render_info(info: &Data, swarm: &SwarmInfo) -> SafeText {
     SafeText::build(|text| write_info(text, info, swarm))
 }
 
@@ -135,7 +135,7 @@ pub(crate) async fn version(context: &Context, args: VersionArgs) -> Result<(), 
                 server.as_ref().cloned().unwrap_or_default(),
             ),
         ]);
-        context.print(&formatted(&both, "Versions", format)?)?;
+        context.print(&render_template(&both, "Versions", format)?)?;
         return server.map(drop);
     }
     context.print(&safe_format!(
@@ -189,7 +189,7 @@ mod tests {
             ..SwarmInfo::default()
         };
         assert_eq!(
-            info_screen(&info, &swarm),
+            render_info(&info, &swarm),
             "Server Version: 20.10.24\nCPUs: 2\nName: h1\nSwarm: active\n NodeID: abc\n \
              Is Manager: true\n Node Address: 10.0.0.1\n"
         );
@@ -197,6 +197,6 @@ mod tests {
             local_node_state: "inactive".into(),
             ..SwarmInfo::default()
         };
-        assert!(info_screen(&info, &outside).ends_with("Swarm: inactive\n"));
+        assert!(render_info(&info, &outside).ends_with("Swarm: inactive\n"));
     }
 }

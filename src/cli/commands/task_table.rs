@@ -16,7 +16,7 @@ use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
 use crate::output::{capitalised, familiar_image, short_id, truncate_words, word};
-use crate::progress::trouble;
+use crate::progress::task_error;
 
 /// Width of the ERROR column, in characters.
 const ERROR_WIDTH: usize = 30;
@@ -86,7 +86,7 @@ pub(crate) async fn show(
     };
     let shape = Shape {
         // Docker's -q prints full IDs.
-        whole: args.no_trunc || args.list.quiet,
+        no_trunc: args.no_trunc || args.list.quiet,
         indented: args
             .list
             .format
@@ -184,7 +184,7 @@ pub(crate) fn container_id(task: &Task) -> &str {
 #[derive(Debug, Clone, Copy)]
 struct Shape {
     /// Whether IDs, images and errors are printed in full.
-    whole: bool,
+    no_trunc: bool,
     /// Whether earlier tasks are indented below their replacement.
     indented: bool,
 }
@@ -210,12 +210,12 @@ fn rows(tasks: Vec<Task>, names: &Names, shape: Shape, now: Timestamp) -> Vec<Da
             } else {
                 name.clone()
             };
-            row(task, shown, names, shape.whole, now)
+            row(task, shown, names, shape.no_trunc, now)
         })
         .collect()
 }
 
-fn row(task: &Task, name: String, names: &Names, whole: bool, now: Timestamp) -> Data {
+fn row(task: &Task, name: String, names: &Names, no_trunc: bool, now: Timestamp) -> Data {
     let id = task.id.to_string();
     let image = &task.spec.container_spec.image;
     let node = task.node_id.map(|node| names.node(&node.to_string()));
@@ -224,13 +224,21 @@ fn row(task: &Task, name: String, names: &Names, whole: bool, now: Timestamp) ->
         capitalised(&word(&task.status.state)),
         age::ago(task.status.timestamp, now)
     );
-    let containers = task.containers().iter().map(|it| container(it, whole));
+    let containers = task.containers().iter().map(|it| container(it, no_trunc));
     format::row([
-        ("ID", if whole { id.as_str() } else { short_id(&id) }.into()),
+        (
+            "ID",
+            if no_trunc { id.as_str() } else { short_id(&id) }.into(),
+        ),
         ("Name", name.into()),
         (
             "Image",
-            if whole { image } else { familiar_image(image) }.into(),
+            if no_trunc {
+                image
+            } else {
+                familiar_image(image)
+            }
+            .into(),
         ),
         ("Node", node.unwrap_or_default().into()),
         (
@@ -238,7 +246,7 @@ fn row(task: &Task, name: String, names: &Names, whole: bool, now: Timestamp) ->
             capitalised(&word(&task.desired_state)).into(),
         ),
         ("CurrentState", current_state.into()),
-        ("Error", quoted(trouble(task), whole).into()),
+        ("Error", quoted(task_error(task), no_trunc).into()),
         ("Ready", readiness(task).into()),
         ("Restarts", task.restarts().to_string().into()),
         (
@@ -252,13 +260,13 @@ fn row(task: &Task, name: String, names: &Names, whole: bool, now: Timestamp) ->
     ])
 }
 
-/// Names a container, and adds its state unless it is ready. With `whole`, also adds the reason.
-fn container(status: &TaskContainerStatus, whole: bool) -> String {
+/// Names a container, and adds its state unless it is ready. With `no_trunc`, also adds the reason.
+fn container(status: &TaskContainerStatus, no_trunc: bool) -> String {
     let name = &status.name;
     let state = container_state(status);
     match status.reason.as_str() {
         _ if status.ready => name.clone(),
-        reason if whole && !reason.is_empty() => format!("{name} [{state}: {reason}]"),
+        reason if no_trunc && !reason.is_empty() => format!("{name} [{state}: {reason}]"),
         _ => format!("{name} [{state}]"),
     }
 }
@@ -273,13 +281,13 @@ pub(crate) fn cause_first(error: &str) -> String {
     }
 }
 
-/// Quotes an error, and truncates it to the column unless `whole` is set.
-fn quoted(error: &str, whole: bool) -> String {
+/// Quotes an error, and truncates it to the column unless `no_trunc` is set.
+fn quoted(error: &str, no_trunc: bool) -> String {
     if error.is_empty() {
         return String::new();
     }
     let error = cause_first(error);
-    if whole {
+    if no_trunc {
         return format!("\"{error}\"");
     }
     format!("\"{}\"", truncate_words(&error, ERROR_WIDTH))
@@ -323,10 +331,10 @@ mod tests {
         }
     }
 
-    fn shown(tasks: Vec<Task>, names: &Names, whole: bool) -> String {
+    fn shown(tasks: Vec<Task>, names: &Names, no_trunc: bool) -> String {
         let now = "2026-11-23T02:30:00Z".parse().unwrap();
         let shape = Shape {
-            whole,
+            no_trunc,
             indented: true,
         };
         let rows = rows(tasks, names, shape, now);

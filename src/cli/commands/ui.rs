@@ -6,7 +6,7 @@ use swarmr_api_types::page::{PageLinks, PageOpen};
 use swarmr_client::target;
 use swarmr_spec::Nanos;
 
-use super::client::{RoleWord, lifetime};
+use super::client::{RoleArg, lifetime};
 use super::grants::{GrantFlags, role_text};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
@@ -17,7 +17,7 @@ pub(crate) struct UiArgs {
     /// Role of the browser session: viewer (read only), operator (run services) or admin (full
     /// access) [default: your own role]
     #[arg(long)]
-    role: Option<RoleWord>,
+    role: Option<RoleArg>,
     #[command(flatten)]
     grants: GrantFlags,
     /// Lifetime of the login session, such as 8h or 7d

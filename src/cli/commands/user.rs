@@ -7,7 +7,7 @@ use swarmr_client::target;
 use swarmr_spec::Timestamp;
 use swarmr_spec::remote::ClientRole;
 
-use super::client::RoleWord;
+use super::client::RoleArg;
 use super::grants::{GrantFlags, role_text};
 use crate::connect::context::Context;
 use crate::connect::input;
@@ -49,7 +49,7 @@ pub(crate) struct CreateArgs {
     name: String,
     /// Role: viewer (read only), operator (run services, no host access) or admin (full access)
     #[arg(long, required_unless_present = "grant")]
-    role: Option<RoleWord>,
+    role: Option<RoleArg>,
     #[command(flatten)]
     grants: GrantFlags,
     /// Read the password from standard input
@@ -78,7 +78,7 @@ pub(crate) struct UpdateArgs {
     name: String,
     /// New role: viewer (read only), operator (run services, no host access) or admin (full access)
     #[arg(long, group = "change")]
-    role: Option<RoleWord>,
+    role: Option<RoleArg>,
     #[command(flatten)]
     grants: GrantFlags,
     /// Make --role hold in the whole cluster, in place of the user's roles in namespaces
@@ -156,7 +156,7 @@ async fn update(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
 
 async fn password(context: &Context, from_stdin: bool) -> Result<String, Failure> {
     let unreadable = |error| Failure::error(format!("cannot read the password: {error}"));
-    let ask = async |question: &str| {
+    let prompt = async |question: &str| {
         let line = terminal::prompt_hidden(question)
             .await
             .map_err(unreadable)?;
@@ -166,8 +166,8 @@ async fn password(context: &Context, from_stdin: bool) -> Result<String, Failure
     let password = if from_stdin {
         input::stdin_password(context).map_err(unreadable)?
     } else if terminal::is_input() {
-        let password = ask("Password: ").await?;
-        if ask("Repeat the password: ").await? != password {
+        let password = prompt("Password: ").await?;
+        if prompt("Repeat the password: ").await? != password {
             return Err(Failure::error("the passwords differ; nothing was changed"));
         }
         password
@@ -197,12 +197,12 @@ async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
 }
 
 fn row(user: &UserInfo, now: Timestamp) -> Data {
-    let aged = |at: Timestamp| format!("{} ago", age::in_words(now - at));
+    let format_age = |at: Timestamp| format!("{} ago", age::in_words(now - at));
     format::row([
         ("Name", user.name.clone().into()),
         ("Role", role_text(user.role, &user.namespaces).into()),
-        ("CreatedAt", aged(user.created_at).into()),
-        ("UpdatedAt", aged(user.updated_at).into()),
+        ("CreatedAt", format_age(user.created_at).into()),
+        ("UpdatedAt", format_age(user.updated_at).into()),
     ])
 }
 

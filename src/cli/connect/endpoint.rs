@@ -8,7 +8,7 @@ use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use swarmr_client::{Client, Identity};
 
-use super::global::Global;
+use super::options::Global;
 use crate::output::failure::{Exit, Failure};
 
 /// The value of `-H`.
@@ -80,9 +80,9 @@ fn certificates() -> PathBuf {
 
 /// Returns the current user's Docker configuration directory.
 pub(crate) fn docker_config_dir() -> PathBuf {
-    let folder = env::var_os("DOCKER_CONFIG").map(PathBuf::from);
+    let dir = env::var_os("DOCKER_CONFIG").map(PathBuf::from);
     let home = || env::var_os("HOME").map(|home| Path::new(&home).join(".docker"));
-    folder.or_else(home).unwrap_or_default()
+    dir.or_else(home).unwrap_or_default()
 }
 
 #[derive(Deserialize)]
@@ -120,7 +120,7 @@ fn named(name: &str) -> Result<(Host, PathBuf), Failure> {
         )
         .next("\"docker context ls\" lists the available contexts.")
     })?;
-    let unusable = |why: String| Failure::error(format!("context {name}: {why}"));
+    let unusable = |reason: String| Failure::error(format!("context {name}: {reason}"));
     let meta: Meta = serde_json::from_slice(&text).map_err(|error| unusable(error.to_string()))?;
     let host = meta
         .endpoints

@@ -13,14 +13,14 @@ use crate::output::failure::Failure;
 /// Deadline for all nodes to check and repair their networks.
 const DEADLINE: Duration = Duration::from_secs(90);
 
-pub(crate) struct Examination {
+pub(crate) struct DoctorReport {
     /// The response as it was received.
     pub(crate) json: Bytes,
     /// Sorted by name.
     pub(crate) nodes: Vec<NodeReport>,
 }
 
-pub(crate) async fn examine(context: &Context, repairs: bool) -> Result<Examination, Failure> {
+pub(crate) async fn run_doctor(context: &Context, repairs: bool) -> Result<DoctorReport, Failure> {
     let query = [("mend", if repairs { "true" } else { "false" })];
     let path = target(&["swarmr", "v1", "network", "doctor"], &query);
     let client = context.client.with_deadline(DEADLINE);
@@ -28,7 +28,7 @@ pub(crate) async fn examine(context: &Context, repairs: bool) -> Result<Examinat
     let mut nodes: Vec<NodeReport> = serde_json::from_slice(&json)
         .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
     nodes.sort_by(|left, right| natural::compare(name(left), name(right)));
-    Ok(Examination { json, nodes })
+    Ok(DoctorReport { json, nodes })
 }
 
 pub(crate) fn name(node: &NodeReport) -> &str {

@@ -4,7 +4,6 @@ pub(crate) mod context;
 pub(crate) mod docker_context;
 pub(crate) mod endpoint;
 pub(crate) mod examination;
-pub(crate) mod global;
 pub(crate) mod input;
 pub(crate) mod login;
 pub(crate) mod options;

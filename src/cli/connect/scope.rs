@@ -28,8 +28,8 @@ struct Selected {
 
 impl Scope {
     /// Selects `wanted`, or else the only namespace in which a remote client has a role.
-    pub(crate) async fn select(client: &Client, wanted: Option<&str>) -> Result<Self, Failure> {
-        let name = match wanted.filter(|name| !name.is_empty()) {
+    pub(crate) async fn select(client: &Client, requested: Option<&str>) -> Result<Self, Failure> {
+        let name = match requested.filter(|name| !name.is_empty()) {
             Some(name) => name.to_owned(),
             // The local socket gives access to the whole cluster.
             None if !client.is_remote() => return Ok(Self::default()),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_have_the_names_that_lead_back_to_their_objects() {
+    fn listed_names_resolve_to_their_objects() {
         assert_eq!(listed(&Scope::example("team")), "web TEAM_db team_team_x");
         assert_eq!(
             listed(&Scope::example("default")),
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stack_belongs_where_its_services_do() {
+    fn stack_is_in_the_namespace_of_its_services() {
         let team = Scope::example("team");
         let default = Scope::example("default");
         assert_eq!(team.own_stack("shop").unwrap(), "team_shop");

@@ -198,7 +198,7 @@ impl From<ClientError> for Failure {
                 ..
             } if message.contains("--force") => Self::new(Exit::Conflict, message),
             ClientError::Refused { status, code, .. } => {
-                Self::new(exit_of_refusal(status, code), refusal_text(&message))
+                Self::new(exit_for_api_error(status, code), api_error_text(&message))
             }
             ClientError::Undecodable { .. } => Self::error(message)
                 .next("Check with \"swarmr version\" that the client and the daemon have the same version."),
@@ -241,7 +241,7 @@ impl From<ParseError> for Failure {
 
 /// Returns the exit code for an API error: from its error code if it has one, otherwise from its
 /// HTTP status.
-fn exit_of_refusal(status: StatusCode, code: Option<ErrorCode>) -> Exit {
+fn exit_for_api_error(status: StatusCode, code: Option<ErrorCode>) -> Exit {
     match code {
         Some(ErrorCode::NoQuorum | ErrorCode::EngineUnreachable | ErrorCode::Unreachable) => {
             Exit::Unreachable
@@ -270,7 +270,7 @@ fn exit_of_refusal(status: StatusCode, code: Option<ErrorCode>) -> Exit {
 
 /// Escapes the message of an API error. Only one kind has line breaks of its own: `invalid service:`,
 /// followed by an indented line for each problem. The daemon has escaped those lines.
-fn refusal_text(message: &str) -> SafeText {
+fn api_error_text(message: &str) -> SafeText {
     let list = message.strip_prefix("invalid ");
     match list.and_then(|list| list.split_once(":\n  ")) {
         Some((kind, _)) if kind.chars().all(|it| it.is_ascii_lowercase() || it == ' ') => {
@@ -299,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_answer_has_its_exit_code() {
+    fn api_errors_map_to_exit_codes() {
         let table = [
             (400, None, Exit::Error),
             (401, None, Exit::Denied),

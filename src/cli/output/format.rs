@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn every_format_is_understood() {
+    fn every_format_option_is_supported() {
         assert_eq!(
             shown(None, false),
             "ID        NAME\n1         web\n2         db\n"

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_are_taken_whole() {
+    fn only_complete_frames_are_returned() {
         let mut buffer = BytesMut::from(&b"\x01\0\0\0\0\0\0\x03abc\x02\0\0\0\0\0\0\x02d"[..]);
         let (kind, payload) = next_frame(&mut buffer).unwrap().unwrap();
         assert_eq!((kind, &payload[..]), (1, &b"abc"[..]));

@@ -61,7 +61,7 @@ impl ProgressRenderer {
         for line in lines {
             text.push_str(&format!(
                 "\r\x1b[K{}\n",
-                cut(&escape_controls(&written(line)))
+                truncate_line(&escape_controls(&format_line(line)))
             ));
         }
         // Erase the leftover lines, and leave the cursor below the last current line.
@@ -89,7 +89,7 @@ impl ProgressRenderer {
                 line.text.clone()
             };
             if self.printed.get(&line.id) != Some(&key) {
-                text.push_str(&escape_controls(&written(line)));
+                text.push_str(&escape_controls(&format_line(line)));
                 text.push('\n');
                 self.printed.insert(line.id.clone(), key);
             }
@@ -98,11 +98,11 @@ impl ProgressRenderer {
     }
 }
 
-fn written(line: &Line) -> String {
+fn format_line(line: &Line) -> String {
     match line.bar {
         None => format!("{}: {}", line.id, line.text),
-        Some((reached, whole)) => {
-            let filled = (BAR_WIDTH * reached / whole.max(1)).min(BAR_WIDTH);
+        Some((reached, total)) => {
+            let filled = (BAR_WIDTH * reached / total.max(1)).min(BAR_WIDTH);
             let width = usize::try_from(BAR_WIDTH).unwrap_or(0);
             let bar = match filled {
                 0 => String::new(),
@@ -113,7 +113,7 @@ fn written(line: &Line) -> String {
     }
 }
 
-fn cut(text: &str) -> String {
+fn truncate_line(text: &str) -> String {
     // A single overlong word must still be cut, or the line would wrap.
     crate::output::truncate_words(text, LINE_WIDTH)
         .chars()
@@ -133,7 +133,7 @@ mod tests {
         }
     }
 
-    fn painter(mode: Mode) -> ProgressRenderer {
+    fn renderer(mode: Mode) -> ProgressRenderer {
         ProgressRenderer {
             mode,
             painted: 0,
@@ -143,35 +143,35 @@ mod tests {
 
     #[test]
     fn a_terminal_shows_each_task_with_a_bar_in_its_place() {
-        let mut painter = painter(Mode::Live);
+        let mut renderer = renderer(Mode::Live);
         let lines = [
             line("overall progress", "0 out of 1 tasks", None),
             line("1/1", "preparing", Some((6, 9))),
         ];
         let bar = format!("{}>{}", "=".repeat(32), " ".repeat(17));
         assert_eq!(
-            painter.live(&lines),
+            renderer.live(&lines),
             format!("\r\x1b[Koverall progress: 0 out of 1 tasks\n\r\x1b[K1/1: preparing [{bar}]\n")
         );
         assert_eq!(
-            painter.live(&lines[..1]),
+            renderer.live(&lines[..1]),
             "\x1b[2A\r\x1b[Koverall progress: 0 out of 1 tasks\n\r\x1b[K\n\x1b[1A"
         );
-        let full = written(&line("1/1", "running", Some((9, 9))));
+        let full = format_line(&line("1/1", "running", Some((9, 9))));
         assert_eq!(full, format!("1/1: running   [{}>]", "=".repeat(49)));
-        assert_eq!(cut(&"x".repeat(200)).len(), LINE_WIDTH);
+        assert_eq!(truncate_line(&"x".repeat(200)).len(), LINE_WIDTH);
     }
 
     #[test]
     fn a_file_gets_each_change_once() {
-        let mut painter = painter(Mode::Plain);
+        let mut renderer = renderer(Mode::Plain);
         let first = [
             line("overall progress", "0 out of 1 tasks", None),
             line("1/1", "preparing", Some((6, 9))),
             line("verify", "Waiting 5 seconds to verify", None),
         ];
         assert_eq!(
-            painter.plain(&first),
+            renderer.plain(&first),
             "overall progress: 0 out of 1 tasks\nverify: Waiting 5 seconds to verify\n"
         );
         let second = [
@@ -179,9 +179,9 @@ mod tests {
             line("1/1", "no suitable node", None),
             line("verify", "Waiting 4 seconds to verify", None),
         ];
-        assert_eq!(painter.plain(&second), "1/1: no suitable node\n");
+        assert_eq!(renderer.plain(&second), "1/1: no suitable node\n");
         assert_eq!(
-            painter.plain(&[line("verify", "Service web converged", None)]),
+            renderer.plain(&[line("verify", "Service web converged", None)]),
             "verify: Service web converged\n"
         );
     }
@@ -190,9 +190,12 @@ mod tests {
     fn an_error_cannot_add_lines_or_move_the_cursor() {
         let lines = [line("a\r", "b\n\x1b[2A", None)];
         assert_eq!(
-            painter(Mode::Live).live(&lines),
+            renderer(Mode::Live).live(&lines),
             "\r\x1b[Ka\\r: b\\n\\u{1b}[2A\n"
         );
-        assert_eq!(painter(Mode::Plain).plain(&lines), "a\\r: b\\n\\u{1b}[2A\n");
+        assert_eq!(
+            renderer(Mode::Plain).plain(&lines),
+            "a\\r: b\\n\\u{1b}[2A\n"
+        );
     }
 }

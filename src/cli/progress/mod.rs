@@ -22,7 +22,7 @@ use crate::connect::context::{Context, filters};
 use crate::output::failure::{Exit, Failure};
 pub(crate) use decide::Line;
 pub(crate) use draw::ProgressRenderer;
-pub(crate) use snapshot::trouble;
+pub(crate) use snapshot::task_error;
 
 use decide::{Snapshot, Tracker, Verdict};
 use snapshot::{paused_before, snapshot};
@@ -127,7 +127,7 @@ impl Operation {
     pub(crate) fn update(before: Option<UpdateStatus>) -> Self {
         Self {
             wants_rollback: false,
-            before: before.as_ref().map(began),
+            before: before.as_ref().map(update_start_time),
             run: None,
             fails_on_crash_loop: false,
             awaits_completion: false,
@@ -159,7 +159,7 @@ impl Operation {
 }
 
 /// Returns an update's start time, which identifies it.
-fn began(update: &UpdateStatus) -> String {
+fn update_start_time(update: &UpdateStatus) -> String {
     update
         .started_at
         .map(|at| at.to_string())
@@ -181,7 +181,7 @@ pub(crate) async fn wait(
         service,
         tracker: Tracker::new(operation.wants_rollback),
         operation,
-        painter: ProgressRenderer::new(flags.quiet),
+        renderer: ProgressRenderer::new(flags.quiet),
         started: Instant::now(),
         last_response: Instant::now(),
     };
@@ -220,7 +220,7 @@ struct Watcher<'a> {
     service: &'a str,
     operation: Operation,
     tracker: Tracker,
-    painter: ProgressRenderer,
+    renderer: ProgressRenderer,
     started: Instant,
     /// When the daemon last responded.
     last_response: Instant,
@@ -249,7 +249,7 @@ impl Watcher<'_> {
         if view.verdict == Verdict::Converged && self.operation.awaits_completion && is_running {
             view.verdict = Verdict::Waiting;
         }
-        self.painter.paint(&view.lines);
+        self.renderer.paint(&view.lines);
         if matches!(view.verdict, Verdict::Converged) {
             // Warn about closed ports and images that could not be refreshed, even with --quiet.
             let errors = snapshot.tasks.iter().filter(|task| task.state == "running");

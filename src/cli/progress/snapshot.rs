@@ -8,11 +8,11 @@ use swarmr_api_types::{Node, Service, Task};
 use swarmr_spec::Mode;
 
 use super::decide::{Goal, RunView, Snapshot, TaskView, Update};
-use super::{Operation, began};
+use super::{Operation, update_start_time};
 use crate::output::word;
 
 /// Returns a task's error, or else the reason why it is not ready. Empty if there is neither.
-pub(crate) fn trouble(task: &Task) -> &str {
+pub(crate) fn task_error(task: &Task) -> &str {
     let is_live = matches!(word(&task.status.state).as_str(), "starting" | "running");
     match task.not_ready_reason() {
         Some(reason) if task.status.err.is_empty() && is_live && !task.is_ready() => reason,
@@ -44,7 +44,8 @@ pub(super) fn paused_before<'a>(
     operation: &Operation,
 ) -> Option<&'a UpdateStatus> {
     let update = service.update_status.as_ref()?;
-    (update.state.is_paused() && operation.before == Some(began(update))).then_some(update)
+    (update.state.is_paused() && operation.before == Some(update_start_time(update)))
+        .then_some(update)
 }
 
 /// Builds a snapshot from the three API responses, ignoring any update that predates the operation.
@@ -81,7 +82,7 @@ pub(super) fn snapshot(
         update: service
             .update_status
             .as_ref()
-            .filter(|update| before != Some(began(update).as_str()))
+            .filter(|update| before != Some(update_start_time(update).as_str()))
             .filter(|_| !service.swarmr.stopped)
             .map(|update| Update {
                 state: word(&update.state),
@@ -113,7 +114,7 @@ pub(super) fn snapshot(
                 } else {
                     word(&task.status.state)
                 },
-                error: trouble(task).to_owned(),
+                error: task_error(task).to_owned(),
             })
             .collect(),
     }

@@ -79,8 +79,8 @@ mod tests {
 
     #[test]
     fn changes_use_docker_wording() {
-        let made = line(DeployMode::Apply, Verb::Create, "network s_default", "");
-        assert_eq!(made, "Creating network s_default\n");
+        let created = line(DeployMode::Apply, Verb::Create, "network s_default", "");
+        assert_eq!(created, "Creating network s_default\n");
         let text = line(
             DeployMode::DryRun,
             Verb::Update,

@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn generations_are_numbered_from_the_second_on() {
+    fn generation_suffix_starts_at_two() {
         for (name, expected) in [
             ("s_key", Some(1)),
             ("s_key.2", Some(2)),

@@ -37,10 +37,10 @@ const NOTICE_AFTER: Duration = Duration::from_secs(5);
 pub async fn pin(
     client: &Client,
     spec: &mut ServiceSpec,
-    say: impl Fn(&str),
+    notify: impl Fn(&str),
 ) -> Result<(), String> {
-    let pinned = pin_main(client, spec, &say).await;
-    pin_others(client, spec, |_| true, &say).await;
+    let pinned = pin_main(client, spec, &notify).await;
+    pin_others(client, spec, |_| true, &notify).await;
     pinned
 }
 
@@ -49,8 +49,8 @@ pub async fn pin(
 async fn pin_others(
     client: &Client,
     spec: &mut ServiceSpec,
-    wants: impl Fn(&TaskContainer) -> bool,
-    say: impl Fn(&str),
+    should_pin: impl Fn(&TaskContainer) -> bool,
+    notify: impl Fn(&str),
 ) {
     let main = &spec.task_template.container_spec.image;
     // The credentials are those of the main image's registry, and must not reach another one.
@@ -59,7 +59,7 @@ async fn pin_others(
         ..client.clone()
     };
     for container in spec.swarmr.iter_mut().flat_map(|it| &mut it.containers) {
-        if !wants(container) {
+        if !should_pin(container) {
             continue;
         }
         let image = &mut container.container_spec.image;
@@ -67,8 +67,8 @@ async fn pin_others(
         let mut alone = ServiceSpec::default();
         alone.task_template.container_spec.image.clone_from(image);
         let client = if shares_registry { client } else { &anonymous };
-        if let Err(why) = pin_main(client, &mut alone, &say).await {
-            say(&unpinned_warning(&why));
+        if let Err(reason) = pin_main(client, &mut alone, &notify).await {
+            notify(&unpinned_warning(&reason));
         }
         let supported = alone.task_template.placement().platforms;
         *image = alone.task_template.container_spec.image;
@@ -79,7 +79,7 @@ async fn pin_others(
         if placement.platforms.iter().any(is_supported) {
             placement.platforms.retain(is_supported);
         } else if !supported.is_empty() && !placement.platforms.is_empty() {
-            say(&format!(
+            notify(&format!(
                 "warning: images {main} and {image} have no platform in common"
             ));
         }
@@ -110,7 +110,7 @@ pub(super) fn pinned_image<'a>(
 async fn pin_main(
     client: &Client,
     spec: &mut ServiceSpec,
-    say: impl Fn(&str),
+    notify: impl Fn(&str),
 ) -> Result<(), String> {
     let name = spec.task_template.container_spec.image.clone();
     let target = target(&["distribution", &name, "json"], &[("warnings", "true")]);
@@ -128,7 +128,7 @@ async fn pin_main(
         Ok(reply) => reply,
         Err(_) => {
             let registry = image::registry(&name);
-            say(&format!(
+            notify(&format!(
                 "waiting for registry {registry} to resolve {name}"
             ));
             request.await
@@ -136,15 +136,17 @@ async fn pin_main(
     };
     let resolved = reply.map_err(|error| format!("cannot resolve image {name}: {error}"))?;
     for warning in &resolved.warnings {
-        say(&format!("warning: {warning}"));
+        notify(&format!("warning: {warning}"));
     }
     resolved.pin(spec);
     Ok(())
 }
 
 /// Returns the warning for a service whose image tag could not be resolved to a digest.
-pub fn unpinned_warning(why: &str) -> String {
-    format!("warning: {why}; each node resolves the tag itself, so nodes may run different images")
+pub fn unpinned_warning(reason: &str) -> String {
+    format!(
+        "warning: {reason}; each node resolves the tag itself, so nodes may run different images"
+    )
 }
 
 /// Pins the images of `services` concurrently. Returns a client for each service name, which sends that service's
@@ -169,9 +171,9 @@ pub(super) async fn pin_all(
         if order.resolve.should_resolve(spec, previous) {
             pin_member(&client, spec, previous, journal).await;
         }
-        let wants =
+        let should_pin =
             |container: &TaskContainer| order.resolve.should_resolve_other(container, previous);
-        pin_others(&client, spec, wants, |text| journal.say(text)).await;
+        pin_others(&client, spec, should_pin, |text| journal.say(text)).await;
         if explicit.is_some() {
             spec.task_template.placement = explicit;
         }
@@ -218,12 +220,12 @@ async fn pin_member(
     let name = spec.task_template.container_spec.image.clone();
     let written = spec.task_template.placement.clone();
     let previous = previous.map(|previous| &previous.spec.task_template);
-    if let Err(why) = pin_main(client, spec, |text| journal.say(text)).await {
+    if let Err(reason) = pin_main(client, spec, |text| journal.say(text)).await {
         let running = previous.map(|previous| previous.container_spec.image.as_str());
         let is_pinned = |image: &&str| image.starts_with(&format!("{name}@"));
         journal.say(&match running.filter(is_pinned) {
-            Some(image) => format!("warning: {why}; service {} keeps {image}", spec.name),
-            None => unpinned_warning(&why),
+            Some(image) => format!("warning: {reason}; service {} keeps {image}", spec.name),
+            None => unpinned_warning(&reason),
         });
         return;
     }

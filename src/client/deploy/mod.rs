@@ -12,7 +12,6 @@ mod networks;
 mod objects;
 mod order;
 mod remove;
-mod retry;
 mod routes;
 mod services;
 

@@ -139,7 +139,7 @@ mod tests {
             left = later;
         }
         assert_eq!(order, ["web", "api", "db"]);
-        let circle = vec![service("a", &["b"]), service("b", &["a"])];
-        assert_eq!(split_removable(circle).0.len(), 2);
+        let cycle = vec![service("a", &["b"]), service("b", &["a"])];
+        assert_eq!(split_removable(cycle).0.len(), 2);
     }
 }

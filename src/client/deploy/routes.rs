@@ -42,7 +42,7 @@ impl Handover {
     pub(super) fn is_free(&self, spec: &ServiceSpec) -> bool {
         let wanted = spec.routes();
         let mut others = self.0.iter().filter(|(name, _)| **name != spec.name);
-        others.all(|(_, holder)| holder.obstacles(&wanted).is_empty())
+        others.all(|(_, holder)| holder.conflicting_routes(&wanted).is_empty())
     }
 
     /// Notes that `spec` is deployed next. Returns the routes to remove first, by service.
@@ -50,9 +50,11 @@ impl Handover {
         self.0.remove(&spec.name);
         let wanted = spec.routes();
         let taken = self.0.iter_mut().filter_map(|(name, holder)| {
-            let obstacles = holder.obstacles(&wanted);
-            holder.current.retain(|route| !obstacles.contains(route));
-            (!obstacles.is_empty()).then(|| (name.clone(), obstacles))
+            let conflicting_routes = holder.conflicting_routes(&wanted);
+            holder
+                .current
+                .retain(|route| !conflicting_routes.contains(route));
+            (!conflicting_routes.is_empty()).then(|| (name.clone(), conflicting_routes))
         });
         taken.collect()
     }
@@ -61,12 +63,16 @@ impl Handover {
 impl Holder {
     /// Returns the current routes that conflict with `wanted`. If the desired routes conflict too,
     /// the files are wrong, and the service keeps serving while the daemon reports the conflict.
-    fn obstacles(&self, wanted: &[HttpRoute]) -> Vec<HttpRoute> {
-        let is_obstacle = |route: &&HttpRoute| wanted.iter().any(|it| conflict(it, route));
-        if self.desired.iter().any(|route| is_obstacle(&route)) {
+    fn conflicting_routes(&self, wanted: &[HttpRoute]) -> Vec<HttpRoute> {
+        let is_conflicting = |route: &&HttpRoute| wanted.iter().any(|it| conflict(it, route));
+        if self.desired.iter().any(|route| is_conflicting(&route)) {
             return Vec::new();
         }
-        self.current.iter().filter(is_obstacle).cloned().collect()
+        self.current
+            .iter()
+            .filter(is_conflicting)
+            .cloned()
+            .collect()
     }
 }
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::format::word;
+use swarmr_api_types::job::RunState;
 use swarmr_api_types::namespace::Namespace;
 use swarmr_api_types::route::object::ObjectKind;
-use swarmr_api_types::service::UpdateStatus;
+use swarmr_api_types::service::{HoldReason, Settled, UpdateStatus};
 use swarmr_api_types::{Created, Service, ServiceUpdated};
 use swarmr_compose::{IMAGE, filled, same};
 use swarmr_spec::difference::differences;
@@ -18,7 +19,6 @@ use super::change::{ChangeLog, DeployMode, Verb};
 use super::images::{is_pinned_form, pinned_image};
 use super::objects::list;
 use super::remove::remove_services;
-use super::retry;
 use super::routes::{Handover, remove_routes};
 use crate::{Client, target};
 
@@ -81,11 +81,11 @@ pub(super) async fn deploy_all(
     let mut deployed = Vec::new();
     while !pending.is_empty() {
         let names: BTreeSet<&str> = pending.iter().map(|(spec, _)| spec.name.as_str()).collect();
-        let may_go = |spec: &ServiceSpec| !follows_any(spec, &names, &current);
+        let is_ready = |spec: &ServiceSpec| !follows_any(spec, &names, &current);
         let next = pending
             .iter()
-            .position(|(spec, _)| may_go(spec) && handover.is_free(spec));
-        let next = next.or_else(|| pending.iter().position(|(spec, _)| may_go(spec)));
+            .position(|(spec, _)| is_ready(spec) && handover.is_free(spec));
+        let next = next.or_else(|| pending.iter().position(|(spec, _)| is_ready(spec)));
         let (spec, client) = pending.remove(next.unwrap_or(0));
         let port_holders = obsolete.iter().filter(|it| shares_a_port(&it.spec, &spec));
         let port_holders = port_holders.filter_map(|it| current.remove(&it.spec.name));
@@ -110,7 +110,7 @@ pub(super) async fn deploy_all(
         let changes = journal.changes;
         let mut placed = place(client, spec, previous, networks, journal).await?;
         if unchanged == Unchanged::RetryIfFailed && journal.changes == changes {
-            retry::retry_if_failed(client, &mut placed, journal).await?;
+            retry_if_failed(client, &mut placed, journal).await?;
         }
         deployed.push(placed);
     }
@@ -232,7 +232,7 @@ fn is_in_progress(update: Option<&UpdateStatus>) -> bool {
 }
 
 /// Returns whether the service has converged. An unchanged job counts as converged, unless
-/// `retry` finds that it is running or has failed.
+/// [`retry_if_failed`] finds that it is running or has failed.
 fn is_converged(service: &Service) -> bool {
     let status = service.service_status.unwrap_or_default();
     let all_run = status.running_tasks >= status.expected_tasks();
@@ -312,4 +312,68 @@ fn with_network_names(spec: &ServiceSpec, networks: &BTreeMap<String, String>) -
     }
     attachments.sort_by(|left, right| left.target.cmp(&right.target));
     spec
+}
+
+/// Runs a failed job or run-once service again, or resumes an update that a failure has paused. Makes the
+/// caller wait for that, and for a job that is still running.
+pub(super) async fn retry_if_failed(
+    client: &Client,
+    deployed: &mut DeployedService,
+    journal: &mut ChangeLog<'_>,
+) -> Result<(), DeployError> {
+    let id = deployed.id.as_str();
+    let service: Service = client
+        .get(&target(&["services", id], &[("settled", "true")]))
+        .await?;
+    let action = |verb| target(&["swarmr", "v1", "services", id, verb], &[]);
+    let is_paused = service
+        .update_status
+        .as_ref()
+        .is_some_and(|it| it.state.is_paused())
+        && !matches!(
+            service.swarmr.hold,
+            Some(HoldReason::User | HoldReason::Promotion)
+        );
+    let (request, detail) = if service.swarmr.stopped {
+        let name = &deployed.name;
+        journal.say(&format!(
+            "warning: service {name} is stopped: start it with \"swarmr service start {name}\""
+        ));
+        return Ok(());
+    } else if service.spec.schedule().is_some() {
+        return Ok(());
+    } else if let Some(status) = &service.job_status {
+        let current = Some(status.job_iteration.index);
+        match status
+            .runs
+            .iter()
+            .find(|it| it.run == current)
+            .map(|it| it.state)
+        {
+            Some(RunState::Failed) => (
+                target(&["services", id, "run"], &[]),
+                "its last run failed, so it runs again",
+            ),
+            state => {
+                deployed.is_converged = state != Some(RunState::Running);
+                return Ok(());
+            }
+        }
+    } else if service.swarmr.settled == Some(Settled::Failed) {
+        deployed.before = Some(service.update_status);
+        (action("restart"), "it has failed, so it runs again")
+    } else if is_paused {
+        deployed.before = None;
+        (
+            action("resume"),
+            "its update has failed, so it is tried again",
+        )
+    } else {
+        return Ok(());
+    };
+    deployed.is_converged = false;
+    if journal.begin(Verb::Update, &format!("service {}", deployed.name), detail)? {
+        client.post_empty(&request).await?;
+    }
+    Ok(())
 }

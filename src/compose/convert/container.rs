@@ -33,18 +33,18 @@ pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Container
         .collect();
     ContainerSpec {
         image: tagged(image),
-        labels: scope.labelled(labels(scope, fields)),
+        labels: scope.with_stack_label(labels(scope, fields)),
         command: entrypoint(fields),
-        args: fields.texts("command"),
+        args: fields.strings("command"),
         hostname: fields.text("hostname").unwrap_or_default(),
         env: environment(scope, fields),
         dir: fields.text("working_dir").unwrap_or_default(),
         user: fields.text("user").unwrap_or_default(),
-        groups: fields.texts("group_add"),
+        groups: fields.strings("group_add"),
         stop_signal: fields.text("stop_signal").unwrap_or_default(),
-        tty: fields.truth("tty").unwrap_or(false),
-        open_stdin: fields.truth("stdin_open").unwrap_or(false),
-        read_only: fields.truth("read_only").unwrap_or(false),
+        tty: fields.boolean("tty").unwrap_or(false),
+        open_stdin: fields.boolean("stdin_open").unwrap_or(false),
+        read_only: fields.boolean("read_only").unwrap_or(false),
         mounts: mounts::mounts(scope, fields),
         stop_grace_period: fields.duration("stop_grace_period"),
         healthcheck: fields.inner("healthcheck").map(healthcheck),
@@ -53,7 +53,7 @@ pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Container
         secrets: references(scope, FileKind::Secret, fields),
         configs: references(scope, FileKind::Config, fields),
         isolation: fields.text("isolation"),
-        init: fields.truth("init"),
+        init: fields.boolean("init"),
         sysctls: fields.pairs("sysctls"),
         capability_drop: drop.difference(&add).cloned().collect(),
         capability_add: add.into_iter().collect(),
@@ -74,7 +74,7 @@ fn entrypoint(fields: &mut Fields<'_>) -> Vec<String> {
     let is_cleared = fields
         .peek("entrypoint")
         .is_some_and(|node| node.value == Value::List(Vec::new()));
-    let mut words = fields.texts("entrypoint");
+    let mut words = fields.strings("entrypoint");
     words.extend(is_cleared.then(String::new));
     words
 }
@@ -100,7 +100,7 @@ fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
     let outer = scope.variables.lookup().or(&values);
     for mut file in fields.maps("env_file") {
         let path = file.text("path").unwrap_or_default();
-        let required = file.truth("required").unwrap_or(true);
+        let required = file.boolean("required").unwrap_or(true);
         let is_raw = file.word("format", &[("raw", true)]).unwrap_or(false);
         let place = file.place().clone();
         let at = file.at().to_owned();
@@ -111,7 +111,7 @@ fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
                 .file_set
                 .optional_file(&path, &place, &at, scope.findings)
         };
-        let bytes = scope.counted(bytes, &file);
+        let bytes = scope.charge_budget(bytes, &file);
         let read = if is_raw {
             dotenv::read_raw
         } else {
@@ -137,11 +137,11 @@ fn labels(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Labels {
     let mut labels = Labels::new();
     let place = fields.place().clone();
     let at = fields.at().to_owned();
-    for file in fields.texts("label_file") {
+    for file in fields.strings("label_file") {
         let bytes = scope.file_set.file(&file, &place, &at, scope.findings);
         dotenv::read(
             &file,
-            scope.counted(bytes, fields),
+            scope.charge_budget(bytes, fields),
             &scope.variables.lookup(),
             &mut labels,
             scope.findings,
@@ -152,21 +152,21 @@ fn labels(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Labels {
 }
 
 fn dns(fields: &mut Fields<'_>) -> Option<DnsConfig> {
-    let mut nameservers = fields.texts("dns");
+    let mut nameservers = fields.strings("dns");
     // An unset variable expands to an empty entry.
     nameservers.retain(|it| !it.is_empty());
     let config = DnsConfig {
         nameservers,
-        search: fields.texts("dns_search"),
-        options: fields.texts("dns_opt"),
+        search: fields.strings("dns_search"),
+        options: fields.strings("dns_opt"),
     };
     (config != DnsConfig::default()).then_some(config)
 }
 
 fn healthcheck(mut fields: Fields<'_>) -> Healthcheck {
-    let disabled = fields.truth("disable").unwrap_or(false);
+    let disabled = fields.boolean("disable").unwrap_or(false);
     let mut health = Healthcheck {
-        test: fields.texts("test"),
+        test: fields.strings("test"),
         interval: fields.duration("interval").unwrap_or_default(),
         timeout: fields.duration("timeout").unwrap_or_default(),
         start_period: fields.duration("start_period").unwrap_or_default(),

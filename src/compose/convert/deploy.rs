@@ -139,7 +139,7 @@ fn restart(text: &str) -> Result<RestartPolicy, String> {
 pub(super) fn placement(service: &mut Fields<'_>, deploy: &mut Fields<'_>) -> Placement {
     let mut placement = Placement::default();
     if let Some(mut fields) = deploy.inner("placement") {
-        placement.constraints = fields.texts("constraints");
+        placement.constraints = fields.strings("constraints");
         for mut preference in fields.maps("preferences") {
             if let Some(spread_descriptor) = preference.text("spread") {
                 placement.preferences.push(PlacementPreference {

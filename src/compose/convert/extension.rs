@@ -104,7 +104,7 @@ fn gpus(service: &mut Fields<'_>) -> Vec<DeviceRequest> {
 }
 
 fn request(mut fields: Fields<'_>, is_gpu: bool) -> DeviceRequest {
-    let mut capabilities = fields.texts("capabilities");
+    let mut capabilities = fields.strings("capabilities");
     if is_gpu && !capabilities.iter().any(|it| it == "gpu") {
         capabilities.insert(0, "gpu".to_owned());
     }
@@ -120,7 +120,7 @@ fn request(mut fields: Fields<'_>, is_gpu: bool) -> DeviceRequest {
     let mut request = DeviceRequest {
         driver: fields.text("driver").unwrap_or_default(),
         count: fields.amount("count", count).unwrap_or(0),
-        device_ids: fields.texts("device_ids"),
+        device_ids: fields.strings("device_ids"),
         capabilities: vec![capabilities],
         options: fields.pairs("options"),
     };
@@ -159,8 +159,8 @@ fn dependencies(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Dependency> 
     let mut all = Vec::new();
     for (name, mut fields) in service.named("depends_on") {
         let condition = fields.word("condition", &conditions).unwrap_or_default();
-        let required = fields.truth("required").unwrap_or(true);
-        if fields.truth("restart") == Some(true) {
+        let required = fields.boolean("required").unwrap_or(true);
+        if fields.boolean("restart") == Some(true) {
             let message =
                 "\"restart\" is ignored: a service keeps running while its dependency is updated";
             scope.findings.warn(fields.place(), fields.at(), message);

@@ -12,7 +12,7 @@ use crate::node;
 pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) -> StackFile {
     let at = fields.at().to_owned();
     let place = fields.place().clone();
-    let external = fields.truth("external").unwrap_or(false);
+    let external = fields.boolean("external").unwrap_or(false);
     let own_name = fields.text("name");
     let mut sources = Vec::new();
     if let Some(path) = fields.text("file") {
@@ -37,7 +37,7 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
                 scope.scoped(name)
             }
         }),
-        labels: scope.labelled(fields.pairs("labels")),
+        labels: scope.with_stack_label(fields.pairs("labels")),
         external,
         driver: fields.text("driver"),
         driver_opts: fields.pairs("driver_opts"),
@@ -47,11 +47,11 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
             .flatten()
             .map(|it| Payload(it.into())),
     };
-    let many = sources.len() + usize::from(external) + usize::from(file.driver.is_some());
-    if many != 1 {
+    let source_count = sources.len() + usize::from(external) + usize::from(file.driver.is_some());
+    if source_count != 1 {
         let message =
             "expected exactly one of file, content, environment, external: true and driver";
-        fields.error(format!("{message}, got {many}"));
+        fields.error(format!("{message}, got {source_count}"));
     }
     fields.end();
     file

@@ -10,7 +10,7 @@ use crate::fields::Fields;
 pub(super) fn host_config(scope: &Scope<'_>, service: &mut Fields<'_>) -> Option<HostConfig> {
     let number = "a number";
     let mut host = HostConfig {
-        privileged: service.truth("privileged").unwrap_or(false),
+        privileged: service.boolean("privileged").unwrap_or(false),
         shm_size: service.amount("shm_size", parse::bytes).unwrap_or(0),
         ipc_mode: namespace(service, "ipc"),
         pid_mode: namespace(service, "pid"),
@@ -22,8 +22,8 @@ pub(super) fn host_config(scope: &Scope<'_>, service: &mut Fields<'_>) -> Option
         security_opt: security_options(scope, service),
         storage_opt: service.pairs("storage_opt"),
         annotations: service.pairs("annotations"),
-        device_cgroup_rules: service.texts("device_cgroup_rules"),
-        oom_kill_disable: service.truth("oom_kill_disable").unwrap_or(false),
+        device_cgroup_rules: service.strings("device_cgroup_rules"),
+        oom_kill_disable: service.boolean("oom_kill_disable").unwrap_or(false),
         cpu_shares: service.number("cpu_shares", number).unwrap_or(0),
         cpu_period: service
             .amount("cpu_period", parse::microseconds)
@@ -67,7 +67,7 @@ fn namespace(service: &mut Fields<'_>, key: &'static str) -> String {
 fn security_options(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<String> {
     let place = service.place().clone();
     let at = service.at().to_owned();
-    let options = service.texts("security_opt").into_iter();
+    let options = service.strings("security_opt").into_iter();
     let given = options.filter_map(|option| {
         let Some(path) = parse::seccomp_file(&option) else {
             return Some(option);

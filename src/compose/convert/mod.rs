@@ -140,7 +140,7 @@ impl Scope<'_> {
 
     /// Deducts the size of an env or label file from `budget`, and returns its content. Returns no
     /// bytes if the file is missing or exceeds the budget.
-    fn counted<'b>(&self, bytes: Option<&'b [u8]>, fields: &Fields<'_>) -> &'b [u8] {
+    fn charge_budget<'b>(&self, bytes: Option<&'b [u8]>, fields: &Fields<'_>) -> &'b [u8] {
         let bytes = bytes.unwrap_or_default();
         let Some(left) = self.budget.get().checked_sub(bytes.len()) else {
             fields.error(format!(
@@ -154,7 +154,7 @@ impl Scope<'_> {
     }
 
     /// Adds the stack's namespace label.
-    fn labelled(&self, mut labels: Labels) -> Labels {
+    fn with_stack_label(&self, mut labels: Labels) -> Labels {
         labels.insert(NAMESPACE.to_owned(), self.stack.to_owned());
         labels
     }

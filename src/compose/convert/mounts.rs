@@ -26,7 +26,7 @@ pub(super) fn definition(
     name: &str,
     mut fields: Fields<'_>,
 ) -> VolumeDefinition {
-    let external = fields.truth("external").unwrap_or(false);
+    let external = fields.boolean("external").unwrap_or(false);
     let own_name = fields.text("name");
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
     if own_name.is_none() && !external && !name.chars().all(is_allowed) {
@@ -51,7 +51,7 @@ pub(super) fn definition(
         external,
         driver: fields.text("driver"),
         driver_opts: fields.pairs("driver_opts"),
-        labels: scope.labelled(fields.pairs("labels")),
+        labels: scope.with_stack_label(fields.pairs("labels")),
         pin: pin(&mut fields),
     };
     fields.end();
@@ -62,7 +62,7 @@ pub(super) fn definition(
 /// tasks to a node.
 fn pin(fields: &mut Fields<'_>) -> Option<bool> {
     let mut own = fields.inner("x-swarmr")?;
-    let pin = own.truth("pin");
+    let pin = own.boolean("pin");
     own.end();
     pin
 }
@@ -72,7 +72,7 @@ fn extension(fields: &mut Fields<'_>) -> (Option<bool>, Option<bool>) {
     let Some(mut own) = fields.inner("x-swarmr") else {
         return (None, None);
     };
-    let options = (own.truth("pin"), own.truth("bare_engine"));
+    let options = (own.boolean("pin"), own.boolean("bare_engine"));
     own.end();
     options
 }
@@ -98,7 +98,7 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         kind: Some(kind.to_owned()),
         source: fields.text("source").unwrap_or_default(),
         target: fields.text("target").unwrap_or_default(),
-        read_only: fields.truth("read_only").unwrap_or(false),
+        read_only: fields.boolean("read_only").unwrap_or(false),
         ..Mount::default()
     };
     if mount.target.is_empty() {
@@ -115,7 +115,7 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
             MountOption::Propagation,
             bind.text("propagation"),
         );
-        let creates_path = bind.truth("create_host_path").filter(|it| *it);
+        let creates_path = bind.boolean("create_host_path").filter(|it| *it);
         put(&mut mount, MountOption::CreateMountpoint, creates_path);
         let recursive = [
             ("enabled", None),
@@ -134,7 +134,7 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         put(
             &mut mount,
             MountOption::NoCopy,
-            volume.truth("nocopy").filter(|it| *it),
+            volume.boolean("nocopy").filter(|it| *it),
         );
         put(
             &mut mount,

@@ -15,7 +15,7 @@ const OVERLAY: &str = "overlay";
 
 /// One entry of the top-level `networks`.
 pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) -> StackNetwork {
-    let external = fields.truth("external").unwrap_or(false);
+    let external = fields.boolean("external").unwrap_or(false);
     let own_name = fields.text("name");
     let mut driver = fields.text("driver").unwrap_or_else(|| OVERLAY.to_owned());
     if driver == "bridge" {
@@ -32,10 +32,10 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
                     scope.scoped(name)
                 }
             }),
-            labels: scope.labelled(fields.pairs("labels")),
-            internal: fields.truth("internal").unwrap_or(false),
-            attachable: fields.truth("attachable").unwrap_or(false),
-            enable_ipv6: fields.truth("enable_ipv6").unwrap_or(false),
+            labels: scope.with_stack_label(fields.pairs("labels")),
+            internal: fields.boolean("internal").unwrap_or(false),
+            attachable: fields.boolean("attachable").unwrap_or(false),
+            enable_ipv6: fields.boolean("enable_ipv6").unwrap_or(false),
             ingress: false,
             ipam: fields.inner("ipam").map(ipam).unwrap_or_default(),
             options: fields.pairs("driver_opts"),
@@ -43,7 +43,7 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
         driver,
         external,
     };
-    if fields.truth("enable_ipv4") == Some(false) {
+    if fields.boolean("enable_ipv4") == Some(false) {
         fields.error("IPv4 cannot be disabled: remove enable_ipv4");
     }
     fields.end();
@@ -81,7 +81,7 @@ pub(super) fn attachments(
                 .error("the network is not defined in the top-level \"networks\": define it there");
             continue;
         }
-        let mut aliases = network.texts("aliases");
+        let mut aliases = network.strings("aliases");
         aliases.push(service.to_owned());
         attachments.push(NetworkAttachmentConfig {
             target: target(scope, &name),
@@ -159,7 +159,7 @@ pub(super) fn used(scope: &Scope<'_>, name: &str) -> StackNetwork {
     known.unwrap_or_else(|| StackNetwork {
         spec: NetworkSpec {
             name: scope.scoped(name),
-            labels: scope.labelled(Default::default()),
+            labels: scope.with_stack_label(Default::default()),
             ..NetworkSpec::default()
         },
         driver: OVERLAY.to_owned(),

@@ -32,14 +32,14 @@ pub(super) fn selector_service(
     }
     let mut spec = SelectorServiceSpec {
         name: scope.scoped(name),
-        labels: scope.labelled(fields.pairs("labels")),
+        labels: scope.with_stack_label(fields.pairs("labels")),
         selector: selector(&mut fields),
         network: networks::target(scope, &network),
-        aliases: fields.texts("aliases"),
+        aliases: fields.strings("aliases"),
         ports: fields.parsed_each("ports", str::parse),
-        headless: fields.truth("headless").unwrap_or(false),
-        publish_not_ready: fields.truth("publish_not_ready").unwrap_or(false),
-        sticky: fields.truth("sticky").unwrap_or(false),
+        headless: fields.boolean("headless").unwrap_or(false),
+        publish_not_ready: fields.boolean("publish_not_ready").unwrap_or(false),
+        sticky: fields.boolean("sticky").unwrap_or(false),
         ..SelectorServiceSpec::default()
     };
     if let Some(list) = fields.take("routes") {
@@ -74,7 +74,7 @@ pub(super) fn network_policy(
     });
     let spec = NetworkPolicySpec {
         name: scope.scoped(name),
-        labels: scope.labelled(fields.pairs("labels")),
+        labels: scope.with_stack_label(fields.pairs("labels")),
         selector: selector(&mut fields),
         ingress,
         egress,

@@ -115,12 +115,12 @@ fn scheduling(extension: &mut Extension, own: &mut Fields<'_>) {
     }
     if own.peek("ordered").and_then(Node::as_map).is_none() {
         extension.ordered = own
-            .truth("ordered")
+            .boolean("ordered")
             .filter(|it| *it)
             .map(|_| Ordered::default());
     } else if let Some(mut fields) = own.inner("ordered") {
         extension.ordered = Some(Ordered {
-            parallel_start: fields.truth("parallel_start").unwrap_or(false),
+            parallel_start: fields.boolean("parallel_start").unwrap_or(false),
             partition: fields.number("partition", "a slot number").unwrap_or(0),
             ..Ordered::default()
         });
@@ -177,13 +177,13 @@ fn command_hook(scope: &Scope<'_>, mut fields: Fields<'_>) -> Option<Hook> {
         Some(format!("{name}={value}"))
     });
     let hook = Hook {
-        command: fields.texts("command"),
+        command: fields.strings("command"),
         user: fields.text("user").unwrap_or_default(),
         dir: fields.text("working_dir").unwrap_or_default(),
         env: env.collect(),
         ..Hook::default()
     };
-    if fields.truth("privileged") == Some(true) {
+    if fields.boolean("privileged") == Some(true) {
         fields.warn("privileged: ignored, because a hook has the privileges of its container");
     }
     if hook.command.is_empty() {

@@ -51,19 +51,19 @@ fn long_form(mut fields: Fields<'_>) -> HttpRoute {
     let route = HttpRoute {
         host: fields.text("host").unwrap_or_default(),
         path: fields.text("path").unwrap_or_default(),
-        exact: fields.truth("exact").unwrap_or(false),
+        exact: fields.boolean("exact").unwrap_or(false),
         port: fields.number("port", "a port number").unwrap_or(0),
         protocol: protocol.unwrap_or_default(),
         weight: fields.number("weight", "a whole number"),
-        sticky: fields.truth("sticky").unwrap_or(false),
-        strip_prefix: fields.truth("strip_prefix").unwrap_or(false),
+        sticky: fields.boolean("sticky").unwrap_or(false),
+        strip_prefix: fields.boolean("strip_prefix").unwrap_or(false),
         basic_auth: fields.text("basic_auth"),
-        allow: fields.texts("allow"),
+        allow: fields.strings("allow"),
         timeout: fields.duration("timeout"),
         idle_timeout: fields.duration("idle_timeout"),
         max_body_bytes: max_body.map(i64::unsigned_abs),
         tls: tls.unwrap_or_default(),
-        redirect: fields.truth("redirect"),
+        redirect: fields.boolean("redirect"),
         ..HttpRoute::default()
     };
     fields.end();

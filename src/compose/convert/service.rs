@@ -38,9 +38,9 @@ const IGNORED_KEYS: &[(&str, &str)] = &[
 ];
 
 /// Keys that do not apply in a cluster, and that can be ignored without affecting the container.
-const HARMLESS: [&str; 5] = ["attach", "build", "container_name", "develop", "expose"];
+const HARMLESS_KEYS: [&str; 5] = ["attach", "build", "container_name", "develop", "expose"];
 
-/// Consumes the `HARMLESS` keys of all services, and reports them in a single warning.
+/// Consumes the `HARMLESS_KEYS` keys of all services, and reports them in a single warning.
 pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], findings: &Findings) {
     let mut keys = BTreeSet::new();
     let mut first = None;
@@ -48,7 +48,7 @@ pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], fin
         // Leave `build` in a service without an image, so that the service gets a specific error
         // later.
         let has_image = fields.peek("image").is_some();
-        for key in HARMLESS
+        for key in HARMLESS_KEYS
             .into_iter()
             .filter(|key| has_image || *key != "build")
         {
@@ -90,7 +90,7 @@ pub(super) fn service<'a>(
         None => Fields::new(empty, at, scope.findings),
     };
     let mut resources = deploy.inner("resources");
-    let mut labels = scope.labelled(deploy.pairs("labels"));
+    let mut labels = scope.with_stack_label(deploy.pairs("labels"));
     let image = fields.peek("image").and_then(Node::as_text);
     labels.insert(IMAGE.to_owned(), image.unwrap_or_default().to_owned());
     let container = container::container(scope, &mut fields);

@@ -77,7 +77,7 @@ fn short(text: &str, node: &Node, at: &str, findings: &Findings) -> Vec<Node> {
         Ok(ports) => ports
             .0
             .iter()
-            .map(|request| written(request, node))
+            .map(|request| request_to_node(request, node))
             .collect(),
         Err(error) => {
             let message = format!("invalid port {text:?}: expected {}", error.allowed);
@@ -87,7 +87,7 @@ fn short(text: &str, node: &Node, at: &str, findings: &Findings) -> Vec<Node> {
     }
 }
 
-fn written(PortRequest { port, extension }: &PortRequest, node: &Node) -> Node {
+fn request_to_node(PortRequest { port, extension }: &PortRequest, node: &Node) -> Node {
     let number = |port: u16| Node::plain(&node.place, port.to_string());
     let protocol = match port.protocol {
         Protocol::Tcp => "tcp",

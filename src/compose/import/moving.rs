@@ -18,10 +18,10 @@ use super::swarm::{Service, Swarm};
 use crate::NAMESPACE;
 
 /// The label of a moved service. Its value is the previous replica count, or `global`.
-const MOVED: &str = "io.swarmr.moved";
+const MOVED_LABEL: &str = "io.swarmr.moved";
 const GLOBAL: &str = "global";
 /// A constraint that no node satisfies. It stops a global service, which cannot be scaled.
-const NOWHERE: &str = "node.labels.io.swarmr.moved==nowhere";
+const UNSATISFIABLE_CONSTRAINT: &str = "node.labels.io.swarmr.moved==nowhere";
 
 /// The plan for moving one service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,15 +39,15 @@ pub struct Move {
 pub fn chosen(old: &Swarm, names: &[String]) -> Result<BTreeSet<String>, String> {
     let mut chosen = BTreeSet::new();
     for name in names {
-        let is_meant = |service: &&Service| {
+        let is_selected = |service: &&Service| {
             let spec = &service.spec;
             spec.name == *name || spec.labels.get(NAMESPACE) == Some(name)
         };
-        let services = old.services.iter().filter(is_meant);
+        let services = old.services.iter().filter(is_selected);
         let before = chosen.len();
-        let meant: Vec<String> = services.map(|it| it.spec.name.clone()).collect();
-        let is_known = !meant.is_empty();
-        chosen.extend(meant);
+        let selected: Vec<String> = services.map(|it| it.spec.name.clone()).collect();
+        let is_known = !selected.is_empty();
+        chosen.extend(selected);
         if !is_known && chosen.len() == before {
             return Err(format!("Docker Swarm has no service or stack {name}"));
         }
@@ -73,7 +73,7 @@ pub fn moves(old: &Swarm, services: &BTreeSet<String>, is_alongside: bool) -> Ve
 
 /// Returns whether a service was moved.
 pub fn is_parked(spec: &ServiceSpec) -> bool {
-    spec.labels.contains_key(MOVED)
+    spec.labels.contains_key(MOVED_LABEL)
 }
 
 fn reason_to_stop(spec: &ServiceSpec, is_alongside: bool) -> Option<String> {
@@ -153,7 +153,7 @@ impl fmt::Display for Move {
 /// Returns the spec that scales a Docker Swarm service down to no tasks and labels it as moved, or
 /// `None` if it is a job or already moved. Works on Docker's raw JSON, so that no field is lost.
 pub fn parked(spec: &Value) -> Option<Value> {
-    if !spec["Labels"][MOVED].is_null() {
+    if !spec["Labels"][MOVED_LABEL].is_null() {
         return None;
     }
     let mut spec = spec.clone();
@@ -164,8 +164,8 @@ pub fn parked(spec: &Value) -> Option<Value> {
     } else if spec["Mode"].get("Global").is_some() {
         let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
         match constraints.as_array_mut() {
-            Some(constraints) => constraints.push(json!(NOWHERE)),
-            None => *constraints = json!([NOWHERE]),
+            Some(constraints) => constraints.push(json!(UNSATISFIABLE_CONSTRAINT)),
+            None => *constraints = json!([UNSATISFIABLE_CONSTRAINT]),
         }
         GLOBAL.to_owned()
     } else {
@@ -174,19 +174,19 @@ pub fn parked(spec: &Value) -> Option<Value> {
     if spec["Labels"].is_null() {
         spec["Labels"] = json!({});
     }
-    spec["Labels"][MOVED] = json!(was);
+    spec["Labels"][MOVED_LABEL] = json!(was);
     Some(spec)
 }
 
 /// Returns the spec that a service had before it was moved, or `None` if it was not moved.
 pub fn unparked(spec: &Value) -> Option<Value> {
     let mut spec = spec.clone();
-    let was = spec["Labels"].as_object_mut()?.remove(MOVED)?;
+    let was = spec["Labels"].as_object_mut()?.remove(MOVED_LABEL)?;
     let was = was.as_str().unwrap_or_default();
     if was == GLOBAL {
         let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
         if let Some(constraints) = constraints.as_array_mut() {
-            constraints.retain(|it| it != NOWHERE);
+            constraints.retain(|it| it != UNSATISFIABLE_CONSTRAINT);
         }
     } else {
         spec["Mode"]["Replicated"]["Replicas"] = json!(was.parse::<u64>().unwrap_or(1));
@@ -206,7 +206,7 @@ pub fn constrained_to(mut spec: Value, hostname: &str) -> Value {
 }
 
 /// Like `unparked`, for a parsed spec.
-pub(super) fn restored(spec: &ServiceSpec) -> Option<ServiceSpec> {
+pub(super) fn unparked_spec(spec: &ServiceSpec) -> Option<ServiceSpec> {
     let spec = unparked(&serde_json::to_value(spec).ok()?)?;
     serde_json::from_value(spec).ok()
 }

@@ -20,11 +20,11 @@ pub(super) fn items(
     settings: &ImportOptions,
     is_alongside: bool,
 ) -> Vec<Item> {
-    let keeps = |subnet: &str| -> Result<(), &'static str> {
+    let can_keep_subnet = |subnet: &str| -> Result<(), &'static str> {
         if is_alongside {
             return Err("which Docker Swarm uses on these hosts");
         }
-        if !settings.keeps_subnets && old.pools.may_have_given(subnet) {
+        if !settings.keeps_subnets && old.pools.is_from_default_pools(subnet) {
             return Err("which is from Docker's default address pool (--keep-subnets keeps it)");
         }
         match overlapping(subnet, here) {
@@ -44,7 +44,7 @@ pub(super) fn items(
         let fate = match refusal(network) {
             _ if there(&network.name) => ImportAction::Stays(EXISTS.to_owned()),
             Some(why) => ImportAction::LeftOut(why),
-            None => ImportAction::Made(body(network, keeps, &mut notes)),
+            None => ImportAction::Made(body(network, can_keep_subnet, &mut notes)),
         };
         Item {
             kind: Kind::Network,
@@ -66,11 +66,11 @@ fn refusal(network: &Network) -> Option<String> {
     })
 }
 
-/// Builds the request body that creates the network. `keeps` checks whether a subnet can be kept,
+/// Builds the request body that creates the network. `can_keep_subnet` checks whether a subnet can be kept,
 /// and returns the reason as an error if not.
 fn body(
     network: &Network,
-    keeps: impl Fn(&str) -> Result<(), &'static str>,
+    can_keep_subnet: impl Fn(&str) -> Result<(), &'static str>,
     notes: &mut Vec<Note>,
 ) -> Value {
     let mut options = network.options.clone();
@@ -91,7 +91,7 @@ fn body(
     }
     let config = network.ipam.config.iter();
     let config: Vec<Value> = config
-        .filter_map(|config| match keeps(&config.subnet) {
+        .filter_map(|config| match can_keep_subnet(&config.subnet) {
             Ok(()) => Some(subnet(config, notes)),
             Err(why) => {
                 let subnet = &config.subnet;

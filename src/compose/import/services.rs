@@ -11,7 +11,7 @@ use swarmr_spec::service::PublishMode;
 use swarmr_spec::validate::validate;
 
 use super::data::{self, volumes};
-use super::moving::restored;
+use super::moving::unparked_spec;
 use super::plan::{EXISTS, ImportAction, ImportOptions, Item, Kind, Note, listed};
 use super::swarm::{Service, Swarm};
 use super::{networks, refusal};
@@ -65,7 +65,7 @@ impl ImportContext<'_> {
     }
 
     fn fate(&self, service: &Service, notes: &mut Vec<Note>) -> ImportAction {
-        let (original, was_moved) = match restored(&service.spec) {
+        let (original, was_moved) = match unparked_spec(&service.spec) {
             Some(original) => (original, true),
             None => (service.spec.clone(), false),
         };
@@ -74,12 +74,13 @@ impl ImportContext<'_> {
         if was_moved && existing.is_some() {
             return ImportAction::Stays("already moved".to_owned());
         }
-        if let Some(why) = refusal::of(&original).or_else(|| self.missing(&original)) {
+        if let Some(why) = refusal::of(&original).or_else(|| self.missing_network_reason(&original))
+        {
             return ImportAction::LeftOut(why);
         }
-        let spec = self.converted(service, original, notes);
+        let spec = self.convert_service(service, original, notes);
         if let Some(existing) = existing {
-            return ImportAction::Stays(self.compared(&spec, &existing.spec));
+            return ImportAction::Stays(self.describe_differences(&spec, &existing.spec));
         }
         if spec.mode.is_job() && !self.settings.with_jobs {
             return ImportAction::LeftOut(
@@ -111,7 +112,7 @@ impl ImportContext<'_> {
 
     /// Converts a service for the new cluster. The result refers to other objects by name instead
     /// of by ID.
-    fn converted(
+    fn convert_service(
         &self,
         service: &Service,
         mut spec: ServiceSpec,
@@ -226,14 +227,14 @@ impl ImportContext<'_> {
     }
 
     /// Describes how the existing service differs from the one that an import would create.
-    fn compared(&self, wanted: &ServiceSpec, existing: &ServiceSpec) -> String {
+    fn describe_differences(&self, desired: &ServiceSpec, existing: &ServiceSpec) -> String {
         let mut existing = existing.clone();
         existing.task_template.force_update = 0;
         by_names(&mut existing, &self.networks[1]);
-        if same(wanted, &existing) {
+        if same(desired, &existing) {
             return EXISTS.to_owned();
         }
-        let differences = differences(&filled(&existing), &filled(wanted));
+        let differences = differences(&filled(&existing), &filled(desired));
         format!(
             "already exists and is not changed, although Docker's differs: {}",
             listed(&differences)
@@ -241,7 +242,7 @@ impl ImportContext<'_> {
     }
 
     /// Returns why a service cannot be created, if one of its networks is unavailable.
-    fn missing(&self, spec: &ServiceSpec) -> Option<String> {
+    fn missing_network_reason(&self, spec: &ServiceSpec) -> Option<String> {
         let mut networks = spec.networks().iter();
         networks.find_map(|network| {
             let name = self.networks[0].get(network.target.as_str());
@@ -262,14 +263,14 @@ impl ImportContext<'_> {
     fn lacking(&self, spec: &ServiceSpec) -> BTreeSet<String> {
         let secrets = spec.task_template.container_spec.secrets.iter();
         let names = secrets.filter_map(|secret| FileKind::Secret.name_in(secret));
-        let lacks = |name: &&str| {
+        let is_missing = |name: &&str| {
             let item = self.other(Kind::Secret, name);
             !matches!(
                 item.map(|it| &it.fate),
                 Some(ImportAction::Made(_) | ImportAction::Stays(_))
             )
         };
-        names.filter(lacks).map(str::to_owned).collect()
+        names.filter(is_missing).map(str::to_owned).collect()
     }
 
     fn other(&self, kind: Kind, name: &str) -> Option<&Item> {

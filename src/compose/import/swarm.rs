@@ -31,7 +31,7 @@ pub struct Pools {
 
 impl Pools {
     /// Returns whether a subnet could have been allocated automatically from the pools.
-    pub(super) fn may_have_given(&self, subnet: &str) -> bool {
+    pub(super) fn is_from_default_pools(&self, subnet: &str) -> bool {
         let Ok(subnet) = subnet.parse::<Subnet>() else {
             return false;
         };

@@ -130,7 +130,7 @@ impl Loader<'_> {
             // Record the extending file, to prevent endless recursion if the extended file includes
             // it.
             context
-                .within
+                .include_chain
                 .push(from.context.folder.absolute(&from.file));
             let tree = self.file(&file, &context, place);
             Source::new(&file, context, &tree)

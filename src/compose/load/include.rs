@@ -53,23 +53,23 @@ impl Loader<'_> {
         }
         let mut fields = Fields::new(item, "include", self.findings);
         let [paths, env_files] = ["path", "env_file"].map(|key| {
-            let paths = fields.texts(key).into_iter();
+            let paths = fields.strings(key).into_iter();
             paths
                 .map(|it| context.folder.absolute(&it))
                 .collect::<Vec<_>>()
         });
         let directory = fields.text("project_directory");
         fields.end_with_warnings();
-        let mut within = context.within.clone();
-        within.push(context.folder.absolute(file));
+        let mut include_chain = context.include_chain.clone();
+        include_chain.push(context.folder.absolute(file));
         let problem = if paths.is_empty() {
             Some("expected a path, or a map with \"path\"".to_owned())
-        } else if paths.iter().any(|path| within.contains(path)) {
+        } else if paths.iter().any(|path| include_chain.contains(path)) {
             Some(format!(
                 "include cycle between files: {}",
-                within.join(", ")
+                include_chain.join(", ")
             ))
-        } else if within.len() > MAX_DEPTH {
+        } else if include_chain.len() > MAX_DEPTH {
             Some(format!(
                 "the files include each other more than {MAX_DEPTH} levels deep"
             ))
@@ -88,7 +88,7 @@ impl Loader<'_> {
         let inner = LoadContext {
             folder,
             variables: context.variables.or(&own),
-            within,
+            include_chain,
         };
         let mut tree = self.files(&paths, &inner, &place);
         // Drop the keys that apply only to the included file. Keep all others, so that a misspelt

@@ -6,7 +6,7 @@ mod include;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::fields::{Fields, truth};
+use crate::fields::{Fields, boolean};
 use crate::file_set::FileSet;
 use crate::finding::Findings;
 use crate::forms::{self, Folder};
@@ -68,27 +68,27 @@ struct LoadContext<'a> {
     folder: Folder,
     variables: Lookup<'a>,
     /// The chain of files that include or extend these files, used to detect cycles.
-    within: Vec<String>,
+    include_chain: Vec<String>,
 }
 
 /// Loads the project. Problems go to `findings`, and `file_set` records the files that are still
 /// needed.
 pub(crate) fn load(request: &Request, file_set: &FileSet<'_>, findings: &Findings) -> Project {
     let loader = Loader::new(request, file_set, findings);
-    let nowhere = start_of("command line");
+    let command_line = start_of("command line");
     let variables = loader.variables();
     let context = LoadContext {
         folder: request.folder.clone(),
         variables: variables.lookup(),
-        within: Vec::new(),
+        include_chain: Vec::new(),
     };
-    let mut tree = loader.files(&request.files, &context, &nowhere);
+    let mut tree = loader.files(&request.files, &context, &command_line);
     clean(&mut tree);
     let mut profiles = request.profiles.clone();
     if profiles.is_empty() {
         profiles.extend(variables.list("COMPOSE_PROFILES", ","));
     }
-    let left_out = leave_out(&mut tree, &profiles, findings);
+    let left_out = remove_disabled_services(&mut tree, &profiles, findings);
     Project {
         tree,
         contents: loader.contents.into_inner(),
@@ -202,10 +202,10 @@ impl<'a> Loader<'a> {
 
     /// Loads and normalizes one file with its includes. `extends` is not resolved yet.
     fn file(&self, file: &str, context: &LoadContext<'_>, place: &Place) -> Node {
-        let nothing = || Node::new(&start_of(file), Value::Map(Vec::new()));
+        let empty_map = || Node::new(&start_of(file), Value::Map(Vec::new()));
         let bytes = self.file_set.file(file, place, "", self.findings);
         let Some(bytes) = bytes.filter(|bytes| self.has_capacity(bytes.len(), place)) else {
-            return nothing();
+            return empty_map();
         };
         let documents = yaml::documents(file, bytes, self.findings).unwrap_or_else(|error| {
             self.findings.error(&error.place, "", error.message);
@@ -213,7 +213,7 @@ impl<'a> Loader<'a> {
         });
         let documents = documents.into_iter().filter(|tree| self.is_compose(tree));
         let trees = documents.map(|tree| self.document(tree, file, context));
-        merge(trees.collect(), FILE).unwrap_or_else(nothing)
+        merge(trees.collect(), FILE).unwrap_or_else(empty_map)
     }
 
     fn document(&self, mut tree: Node, file: &str, context: &LoadContext<'_>) -> Node {
@@ -305,7 +305,7 @@ impl<'a> Loader<'a> {
 }
 
 /// Removes the services whose profiles are not enabled, and the optional dependencies on them.
-fn leave_out(
+fn remove_disabled_services(
     tree: &mut Node,
     profiles: &BTreeSet<String>,
     findings: &Findings,
@@ -322,7 +322,7 @@ fn leave_out(
             &service.place,
             Value::Map(vec![Entry::new("profiles", own)]),
         );
-        let own = Fields::new(own, path("services", &service.key), findings).texts("profiles");
+        let own = Fields::new(own, path("services", &service.key), findings).strings("profiles");
         let stays = own.is_empty()
             || profiles.contains("*")
             || own.iter().any(|profile| profiles.contains(profile));
@@ -339,7 +339,7 @@ fn leave_out(
         {
             dependencies.retain(|dependency| {
                 let required = dependency.node.get("required").and_then(Node::as_text);
-                !left_out.contains(&dependency.key) || required.and_then(truth) != Some(false)
+                !left_out.contains(&dependency.key) || required.and_then(boolean) != Some(false)
             });
         }
     }

@@ -86,14 +86,15 @@ fn inline(node: &Node) -> String {
 fn scalar(text: &str, is_text: bool) -> String {
     let usual = |char: char| char.is_ascii_alphanumeric() || "_./-+=@%, $(){}^*~".contains(char);
     let first = text.chars().next();
-    let begins_well =
+    let has_safe_start =
         first.is_some_and(|first| first.is_ascii_alphanumeric() || "_/.$".contains(first));
-    let means_more = text.contains(": ")
+    let has_special_syntax = text.contains(": ")
         || text.contains(" #")
         || text.ends_with([':', ' '])
         || (is_text && looks_like_another_type(text));
-    let is_plain =
-        begins_well && text.chars().all(|char| usual(char) || char == ':') && !means_more;
+    let is_plain = has_safe_start
+        && text.chars().all(|char| usual(char) || char == ':')
+        && !has_special_syntax;
     if is_plain {
         return text.to_owned();
     }
@@ -158,7 +159,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_text_reads_as_itself(text in "\\PC*|[ -~\\n\\t]{0,12}", key in "[ -~]{1,8}") {
+        fn any_string_round_trips(text in "\\PC*|[ -~\\n\\t]{0,12}", key in "[ -~]{1,8}") {
             let place = read("f", b"a").unwrap().place;
             let value = Node::text(&place, text.clone());
             let list = Node::new(&place, Value::List(vec![value.clone(), value]));

@@ -15,20 +15,20 @@ pub fn scale_new(spec: &mut ServiceSpec) -> Result<(), AdmissionError> {
 
 /// Sets up autoscaling for an updated service from its labels.
 ///
-/// If the client knows swarmr's extensions (`knows_ours`), its replica count is taken as a request
+/// If the client knows swarmr's extensions (`client_knows_extension`), its replica count is taken as a request
 /// to scale, unless it is the count that the client read. Other clients resend the count from their
 /// files with every update, so it takes effect only if it differs from the previously requested
 /// count.
 pub fn scale_changed(
     spec: &mut ServiceSpec,
     service: &Service,
-    knows_ours: bool,
+    client_knows_extension: bool,
 ) -> Result<(), AdmissionError> {
     apply_labels(spec, &service.spec)?;
     let scales = spec.autoscale().is_some() && service.spec.autoscale().is_some();
     if let Mode::Replicated(mode) = &mut spec.mode
         && scales
-        && !knows_ours
+        && !client_knows_extension
         && mode.replicas == service.scaling.asked
     {
         mode.replicas = None;
@@ -52,14 +52,14 @@ fn apply_labels(spec: &mut ServiceSpec, stored: &ServiceSpec) -> Result<(), Admi
 /// version of the service that the client read.
 pub fn replica_notice(service: &Service, spec: &ServiceSpec, read: u64) -> Option<String> {
     let bounds = spec.autoscale()?.widest();
-    let asked = service.newly_asked(spec, read)?;
+    let requested = service.newly_asked(spec, read)?;
     let name = &spec.name;
-    let from = bounds.nearest(asked);
-    Some(if from == asked {
+    let from = bounds.nearest(requested);
+    Some(if from == requested {
         format!("{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}")
     } else {
         format!(
-            "{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}, not {asked}"
+            "{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}, not {requested}"
         )
     })
 }

@@ -2,7 +2,6 @@
 //! I/O.
 
 pub mod autoscale;
-mod excess;
 pub mod limits;
 pub mod namespaces;
 pub mod ports;

@@ -18,7 +18,7 @@ pub(super) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
 /// Fills in the default limits and reservations of the service's namespace, and requires those
 /// that its quota counts.
 pub fn apply_defaults(spec: &mut ServiceSpec, state: &State) -> Result<(), AdmissionError> {
-    if let Some(namespace) = governing(spec, state) {
+    if let Some(namespace) = governing_namespace(spec, state) {
         namespace.apply_defaults(spec);
     }
     check_resources(spec, state)
@@ -42,13 +42,13 @@ fn next_spec<'a>(op: &'a Op, state: &'a State) -> Option<&'a ServiceSpec> {
 
 /// Refuses containers that would not count against a quota. A revision may be older than the quota.
 fn check_resources(spec: &ServiceSpec, state: &State) -> Result<(), AdmissionError> {
-    let missing = governing(spec, state).map(|it| it.missing_resources(spec));
+    let missing = governing_namespace(spec, state).map(|it| it.missing_resources(spec));
     require_none("service", missing.unwrap_or_default())
 }
 
 /// Returns the namespace whose defaults and quota apply to a new spec. A service that is older than
 /// those rules can shrink without restarting its tasks.
-fn governing<'a>(spec: &ServiceSpec, state: &'a State) -> Option<&'a NamespaceSpec> {
+fn governing_namespace<'a>(spec: &ServiceSpec, state: &'a State) -> Option<&'a NamespaceSpec> {
     let shrinks = || {
         let stored = state.find_service_named(&spec.name);
         stored.is_some_and(|it| only_scales_down(&it.spec, spec) || keeps_pods(&it.spec, spec))

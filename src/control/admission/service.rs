@@ -65,9 +65,9 @@ pub fn normalise(spec: &mut ServiceSpec) {
             replicated.replicas.get_or_insert(1);
         }
         Mode::ReplicatedJob(job) => {
-            let most = job.max_concurrent();
+            let max_concurrent = job.max_concurrent();
             let total = job.total_completions();
-            job.max_concurrent = Some(most);
+            job.max_concurrent = Some(max_concurrent);
             job.total_completions = Some(total);
         }
         Mode::Global(_) | Mode::GlobalJob(_) => {}
@@ -80,11 +80,11 @@ pub fn normalise(spec: &mut ServiceSpec) {
         .into_iter()
         .flatten()
     {
-        fill_words(config);
+        fill_update_defaults(config);
     }
 }
 
-pub(crate) fn fill_words(config: &mut UpdateConfig) {
+pub(crate) fn fill_update_defaults(config: &mut UpdateConfig) {
     config.failure_action.get_or_insert(FailureAction::Pause);
     config.order.get_or_insert(UpdateOrder::StopFirst);
 }

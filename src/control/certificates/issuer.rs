@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::job::{self, Job};
-use super::schedule::{self, Provider, Schedule, Wanted};
+use super::schedule::{self, DesiredCertificates, Provider, Schedule};
 use super::{proxies, renewal_info};
 use crate::daemon::{Control, leads};
 
@@ -22,7 +22,7 @@ const PASS_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval of passes while work is due. Neither the leadership nor the proxies can be watched.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a new leader leaves an order that is under way to its predecessor.
-const HANDOVER: Duration = Duration::from_secs(10);
+const HANDOVER_DELAY: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent ACME orders. The cluster's CA has its own limit, so that a slow
 /// server does not delay private names.
 const ACME_JOBS_MAX: usize = 4;
@@ -35,7 +35,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
     let issuer = Issuer {
         control,
         account_lock: Arc::default(),
-        wanted: Wanted::new(),
+        desired: DesiredCertificates::new(),
         jobs: BTreeMap::new(),
         term: None,
     };
@@ -47,7 +47,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
 struct Issuer {
     control: Arc<dyn Control>,
     account_lock: Arc<Mutex<()>>,
-    wanted: Wanted,
+    desired: DesiredCertificates,
     /// Jobs continue if the leadership is lost, because any manager can commit their results.
     jobs: BTreeMap<String, (Provider, AbortOnDropHandle<()>)>,
     /// The last term in which this manager led, and when it noticed that.
@@ -70,7 +70,7 @@ impl Issuer {
                 continue;
             }
             if previous.is_none_or(|previous| routes_may_differ(&previous, &state)) {
-                self.wanted = schedule::wanted(&state);
+                self.desired = schedule::desired(&state);
             }
             let pause = self.pass(&state).await;
             previous = Some(state);
@@ -84,16 +84,16 @@ impl Issuer {
 
     /// Starts what is due, and returns the time until the next pass.
     async fn pass(&mut self, state: &State) -> Duration {
-        let wanted = &self.wanted;
+        let desired = &self.desired;
         self.jobs.retain(|host, (provider, task)| {
-            !task.is_finished() && wanted.get(host) == Some(&*provider)
+            !task.is_finished() && desired.get(host) == Some(&*provider)
         });
         let now = self.control.cluster_time(state);
         let Schedule {
             issue,
             remove,
             next,
-        } = schedule::decide(state, wanted, now);
+        } = schedule::decide(state, desired, now);
         if issue.is_empty() && remove.is_empty() {
             return next.map_or(Duration::MAX, |at| (at - now).to_std());
         }
@@ -103,7 +103,7 @@ impl Issuer {
             let (_, since) = *self
                 .term
                 .insert(known.unwrap_or((consensus.term, Instant::now())));
-            let is_new = since.elapsed() < HANDOVER;
+            let is_new = since.elapsed() < HANDOVER_DELAY;
             let is_taken = |host: &str| is_new && state.route_challenge(host).is_some();
             let issue: Vec<String> = issue.into_iter().filter(|host| !is_taken(host)).collect();
             self.start(&issue, &CertificateSource::Cluster, CLUSTER_JOBS_MAX)
@@ -118,9 +118,9 @@ impl Issuer {
     /// Starts jobs for those of `hosts` that use `source`, until `limit` of them are running.
     async fn start(&mut self, hosts: &[String], source: &CertificateSource, limit: usize) {
         let running = self.jobs.values().filter(|(it, _)| it.source == *source);
-        let room = limit.saturating_sub(running.count());
+        let free_slots = limit.saturating_sub(running.count());
         let jobs = hosts.iter().filter_map(|host| {
-            let provider = self.wanted.get(host).filter(|it| it.source == *source)?;
+            let provider = self.desired.get(host).filter(|it| it.source == *source)?;
             (!self.jobs.contains_key(host)).then(|| Job {
                 control: self.control.clone(),
                 account_lock: self.account_lock.clone(),
@@ -128,9 +128,9 @@ impl Issuer {
                 provider: provider.clone(),
             })
         });
-        let jobs: Vec<Job> = jobs.take(room).collect();
+        let jobs: Vec<Job> = jobs.take(free_slots).collect();
         let needs_proxy = !jobs.is_empty() && *source == CertificateSource::Acme;
-        if needs_proxy && !proxies::any_runs(&*self.control).await {
+        if needs_proxy && !proxies::any_running(&*self.control).await {
             return;
         }
         for job in jobs {

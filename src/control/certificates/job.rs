@@ -158,7 +158,7 @@ impl Job {
         Provider::new(state, &self.provider.source) == self.provider
             && self
                 .provider
-                .waits_until(state, &self.host, self.now())
+                .next_attempt_at(state, &self.host, self.now())
                 .is_none()
     }
 

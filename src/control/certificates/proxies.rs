@@ -32,7 +32,7 @@ async fn indexes(control: &dyn Control, nodes: &[NodeId]) -> Vec<u64> {
     proxies.map(|proxy| proxy.index).collect()
 }
 
-pub(super) async fn any_runs(control: &dyn Control) -> bool {
+pub(super) async fn any_running(control: &dyn Control) -> bool {
     let mut nodes = candidates(&control.local_state());
     nodes.truncate(SAMPLE);
     !indexes(control, &nodes).await.is_empty()

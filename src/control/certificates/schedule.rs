@@ -100,7 +100,7 @@ impl Provider {
     }
 
     /// Returns the time of the next attempt if that is in the future, and `None` if it is due.
-    pub(super) fn waits_until(
+    pub(super) fn next_attempt_at(
         &self,
         state: &State,
         host: &str,
@@ -141,9 +141,9 @@ impl Provider {
 }
 
 /// The hosts whose certificates the leader must provide.
-pub(super) type Wanted = BTreeMap<String, Provider>;
+pub(super) type DesiredCertificates = BTreeMap<String, Provider>;
 
-pub(super) fn wanted(state: &State) -> Wanted {
+pub(super) fn desired(state: &State) -> DesiredCertificates {
     let providers = [CertificateSource::Acme, CertificateSource::Cluster];
     let providers = providers.map(|source| Provider::new(state, &source));
     let hosts = state.certificate_hosts().into_iter();
@@ -164,11 +164,11 @@ pub(super) struct Schedule {
     pub(super) next: Option<Timestamp>,
 }
 
-pub(super) fn decide(state: &State, wanted: &Wanted, now: Timestamp) -> Schedule {
+pub(super) fn decide(state: &State, desired: &DesiredCertificates, now: Timestamp) -> Schedule {
     let mut issue = Vec::new();
     let mut later = Vec::new();
-    for (host, provider) in wanted {
-        match provider.waits_until(state, host, now) {
+    for (host, provider) in desired {
+        match provider.next_attempt_at(state, host, now) {
             Some(at) => later.push(at),
             None => issue.push((provider.failure(state, host).map(|it| it.attempts), host)),
         }
@@ -177,10 +177,10 @@ pub(super) fn decide(state: &State, wanted: &Wanted, now: Timestamp) -> Schedule
 
     // An unused certificate is kept until it is due, so that redeploying a service orders nothing.
     let unused = state.route_certificates();
-    let unused = unused.filter(|it| !wanted.contains_key(&it.host));
+    let unused = unused.filter(|it| !desired.contains_key(&it.host));
     let unused = unused.map(|it| {
-        let usual = it.issued.as_ref().map(|it| Validity::of(it).renew_at());
-        let due = it.renewal.map(|it| it.at).or(usual);
+        let default_renew_at = it.issued.as_ref().map(|it| Validity::of(it).renew_at());
+        let due = it.renewal.map(|it| it.at).or(default_renew_at);
         (due.unwrap_or(now), it.host.as_str())
     });
     let mut unused: Vec<_> = unused.collect();
@@ -190,7 +190,7 @@ pub(super) fn decide(state: &State, wanted: &Wanted, now: Timestamp) -> Schedule
     later.extend(kept.first().map(|(at, _)| *at));
     let abandoned = state.challenge_hosts();
     let abandoned = abandoned
-        .filter(|host| !wanted.contains_key(*host) && state.route_certificate(host).is_none());
+        .filter(|host| !desired.contains_key(*host) && state.route_certificate(host).is_none());
     let remove = remove.iter().map(|(_, host)| *host).chain(abandoned);
     Schedule {
         issue: issue.into_iter().map(|(_, host)| host.clone()).collect(),
@@ -216,7 +216,7 @@ mod tests {
     }
 
     fn schedule(state: &State, seconds: i64) -> Schedule {
-        decide(state, &wanted(state), at(seconds))
+        decide(state, &desired(state), at(seconds))
     }
 
     fn waits(seconds: i64) -> Schedule {

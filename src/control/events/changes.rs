@@ -180,7 +180,7 @@ fn alerts(previous: &State, state: &State) -> Vec<Event> {
 /// An object that events are generated for.
 trait Observed: Named {
     fn kind(&self) -> &'static str;
-    fn written(&self) -> (u64, Timestamp);
+    fn last_write(&self) -> (u64, Timestamp);
     /// Returns the attributes that an update changed, apart from the name.
     fn changes(&self, previous: &Self) -> Labels;
 }
@@ -190,10 +190,13 @@ trait Observed: Named {
 fn of<T: Observed>((old, new): Difference<'_, T>, now: Timestamp) -> Option<Event> {
     match (old, new) {
         (Some(old), None) => Some(event(&**old, "remove", now, Labels::new())),
-        (None, Some(new)) => Some(event(&**new, "create", new.written().1, Labels::new())),
-        (Some(old), Some(new)) if old.written().0 != new.written().0 => {
-            Some(event(&**new, "update", new.written().1, new.changes(old)))
-        }
+        (None, Some(new)) => Some(event(&**new, "create", new.last_write().1, Labels::new())),
+        (Some(old), Some(new)) if old.last_write().0 != new.last_write().0 => Some(event(
+            &**new,
+            "update",
+            new.last_write().1,
+            new.changes(old),
+        )),
         _ => None,
     }
 }
@@ -221,7 +224,7 @@ pub(super) fn new_event(
 }
 
 /// Adds `key.old` and `key.new` if they differ. An empty value is omitted.
-pub(super) fn note(changes: &mut Labels, key: &str, old: &str, new: &str) {
+pub(super) fn add_if_changed(changes: &mut Labels, key: &str, old: &str, new: &str) {
     if old == new {
         return;
     }
@@ -236,24 +239,24 @@ impl Observed for Node {
     fn kind(&self) -> &'static str {
         "node"
     }
-    fn written(&self) -> (u64, Timestamp) {
+    fn last_write(&self) -> (u64, Timestamp) {
         (self.meta.version, self.meta.updated_at)
     }
     fn changes(&self, previous: &Self) -> Labels {
         let mut changes = Labels::new();
-        note(
+        add_if_changed(
             &mut changes,
             "availability",
             &previous.spec.availability.to_string(),
             &self.spec.availability.to_string(),
         );
-        note(
+        add_if_changed(
             &mut changes,
             "role",
             &previous.spec.role.to_string(),
             &self.spec.role.to_string(),
         );
-        note(
+        add_if_changed(
             &mut changes,
             "state",
             &word(&previous.status.state),
@@ -271,7 +274,7 @@ impl Observed for Service {
     fn kind(&self) -> &'static str {
         "service"
     }
-    fn written(&self) -> (u64, Timestamp) {
+    fn last_write(&self) -> (u64, Timestamp) {
         (self.meta.version, self.meta.updated_at)
     }
     fn changes(&self, previous: &Self) -> Labels {
@@ -283,7 +286,7 @@ impl Observed for Service {
                 .map(|replicas| replicas.to_string())
                 .unwrap_or_default()
         };
-        note(
+        add_if_changed(
             &mut changes,
             "replicas",
             &replicas(previous),
@@ -293,7 +296,7 @@ impl Observed for Service {
         if let Some(step) = step.filter(|step| step.version > previous.meta.version) {
             changes.insert("replicas.reason".to_owned(), step.why.clone());
         }
-        note(
+        add_if_changed(
             &mut changes,
             "image",
             &previous.spec.task_template.container_spec.image,
@@ -306,7 +309,7 @@ impl Observed for Service {
                 .map(|rollout| word(&rollout.shown_state()))
                 .unwrap_or_default()
         };
-        note(
+        add_if_changed(
             &mut changes,
             "updatestate",
             &update(previous),
@@ -320,7 +323,7 @@ impl Observed for Network {
     fn kind(&self) -> &'static str {
         "network"
     }
-    fn written(&self) -> (u64, Timestamp) {
+    fn last_write(&self) -> (u64, Timestamp) {
         (self.meta.version, self.meta.updated_at)
     }
     fn changes(&self, _: &Self) -> Labels {
@@ -332,7 +335,7 @@ impl Observed for LocalNetwork {
     fn kind(&self) -> &'static str {
         "network"
     }
-    fn written(&self) -> (u64, Timestamp) {
+    fn last_write(&self) -> (u64, Timestamp) {
         (self.meta.version, self.meta.updated_at)
     }
     fn changes(&self, _: &Self) -> Labels {
@@ -344,7 +347,7 @@ impl<S: FileSpec> Observed for File<S> {
     fn kind(&self) -> &'static str {
         S::KIND.word()
     }
-    fn written(&self) -> (u64, Timestamp) {
+    fn last_write(&self) -> (u64, Timestamp) {
         (self.meta.version, self.meta.updated_at)
     }
     fn changes(&self, _: &Self) -> Labels {

@@ -21,8 +21,8 @@ const OBJECTS_KEPT: usize = 1024;
 /// Number of task events buffered. They have their own buffer, so that they do not evict the
 /// others.
 const TASKS_KEPT: usize = 2048;
-/// Comparing states uses at most 1/`SHARE` of one CPU.
-const SHARE: u32 = 20;
+/// Comparing states uses at most 1/`CPU_SHARE_DIVISOR` of one CPU.
+const CPU_SHARE_DIVISOR: u32 = 20;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 
 /// Maximum number of log entries between two states that are compared on the runtime's own thread.
@@ -31,26 +31,26 @@ const SMALL_CHANGE_ENTRIES: u64 = 1024;
 /// A buffer of the latest events.
 #[derive(Debug, Default)]
 pub struct EventHub {
-    kept: Mutex<Kept>,
+    kept: Mutex<EventBuffers>,
     /// The sequence number of the next event.
     next: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct EventBuffers {
     objects: Buffer,
     tasks: Buffer,
 }
 
 #[derive(Debug, Default)]
 struct Buffer {
-    events: VecDeque<Numbered>,
+    events: VecDeque<SequencedEvent>,
     /// The sequence number and time of the newest event that was dropped.
     dropped: Option<(u64, Timestamp)>,
 }
 
 /// An event with its sequence number and its steady time.
-type Numbered = (u64, Arc<Event>, Timestamp);
+type SequencedEvent = (u64, Arc<Event>, Timestamp);
 
 /// The events whose loss matters to a reader.
 #[derive(Debug, Clone, Copy)]
@@ -100,9 +100,9 @@ impl Buffer {
     }
 }
 
-impl Kept {
+impl EventBuffers {
     /// Returns the buffered events from sequence number `number` on, in order.
-    fn since(&self, number: u64) -> VecDeque<Numbered> {
+    fn since(&self, number: u64) -> VecDeque<SequencedEvent> {
         let wanted = |Buffer { events, .. }: &Buffer| {
             let first = events.partition_point(|(it, ..)| *it < number);
             events.range(first..).cloned().collect::<Vec<_>>()
@@ -126,12 +126,12 @@ impl Kept {
 #[derive(Debug)]
 pub struct Reader {
     hub: Arc<EventHub>,
-    read: VecDeque<Numbered>,
+    read: VecDeque<SequencedEvent>,
     /// The sequence number of the first event after those in `read`.
     next: u64,
     /// The steady time of the event that was taken last.
     at: Timestamp,
-    news: watch::Receiver<u64>,
+    published: watch::Receiver<u64>,
     interest: Option<Interest>,
     gap: Option<Timestamp>,
 }
@@ -140,14 +140,14 @@ impl Reader {
     /// Creates a reader that starts at the oldest buffered event if `with_past` is set, and
     /// otherwise at the next new one.
     pub fn new(hub: Arc<EventHub>, with_past: bool) -> Self {
-        let news = hub.next.subscribe();
-        let next = if with_past { 0 } else { *news.borrow() };
+        let published = hub.next.subscribe();
+        let next = if with_past { 0 } else { *published.borrow() };
         Self {
             hub,
             read: VecDeque::new(),
             next,
             at: Timestamp::default(),
-            news,
+            published,
             interest: None,
             gap: None,
         }
@@ -193,21 +193,21 @@ impl Reader {
     /// Waits for the next event. Returns `None` if there will be no more.
     pub async fn next(&mut self) -> Option<Arc<Event>> {
         loop {
-            self.news.borrow_and_update();
+            self.published.borrow_and_update();
             let event = self.take();
             if event.is_some() || self.gap.is_some() {
                 return event;
             }
-            self.news.changed().await.ok()?;
+            self.published.changed().await.ok()?;
         }
     }
 
     /// Waits for the next event and returns all events with its timestamp, that is, those of one
     /// change, and their steady time.
-    pub(crate) async fn next_moment(&mut self) -> Option<(Vec<Arc<Event>>, Timestamp)> {
+    pub(crate) async fn next_batch(&mut self) -> Option<(Vec<Arc<Event>>, Timestamp)> {
         let first = self.next().await?;
         let at = first.time_nano;
-        let mut moment = vec![first];
+        let mut batch = vec![first];
         // Events of one change are published together, so they are all in the `read` buffer
         // already.
         while self
@@ -215,9 +215,9 @@ impl Reader {
             .front()
             .is_some_and(|(_, event, _)| event.time_nano == at)
         {
-            moment.extend(self.take());
+            batch.extend(self.take());
         }
-        Some((moment, self.at))
+        Some((batch, self.at))
     }
 }
 
@@ -276,7 +276,7 @@ pub fn follow(
             } else {
                 compute::in_place(compare)
             };
-            let pause = (took * SHARE).max(SHORTEST_PAUSE);
+            let pause = (took * CPU_SHARE_DIVISOR).max(SHORTEST_PAUSE);
             tokio::time::sleep(pause).await;
         }
     };

@@ -7,7 +7,7 @@ use swarmr_spec::service::Labels;
 use swarmr_state::objects::task::{ContainerReport, TaskState};
 use swarmr_state::{Difference, Named as _, State, Task};
 
-use super::changes::{Batch, TASK, new_event, note};
+use super::changes::{Batch, TASK, add_if_changed, new_event};
 
 /// The attribute with the name of the service for which a task was preempted.
 pub(super) const PREEMPTED_BY: &str = "preemptedBy";
@@ -147,7 +147,7 @@ fn attributes(change: TaskChange<'_>, task: &Task, state: &State) -> Labels {
                 TaskChange::Update(before) => word(&before),
                 _ => String::new(),
             };
-            note(&mut attributes, "state", &before, &word(&status.state));
+            add_if_changed(&mut attributes, "state", &before, &word(&status.state));
         }
     }
     attributes

@@ -157,12 +157,12 @@ pub fn collect_manager(
     manager: &ManagerMetrics,
     page: &mut Page,
 ) {
-    let leads = consensus.leader == Some(here);
-    page.add(RAFT_LEADER, &[], u8::from(leads));
+    let is_leader = consensus.leader == Some(here);
+    page.add(RAFT_LEADER, &[], u8::from(is_leader));
     page.add(RAFT_TERM, &[], consensus.term);
-    let silent = consensus.unreachable.len();
-    let answering = consensus.voters.len().saturating_sub(silent);
-    for (state, count) in [("answering", answering), ("silent", silent)] {
+    let unreachable = consensus.unreachable.len();
+    let reachable_voters = consensus.voters.len().saturating_sub(unreachable);
+    for (state, count) in [("answering", reachable_voters), ("silent", unreachable)] {
         page.add(RAFT_VOTERS, &[state], count);
     }
     for (of, index) in [

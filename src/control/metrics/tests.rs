@@ -110,7 +110,7 @@ fn times() -> Distribution {
     }
 }
 
-fn figures() -> NodeMetrics {
+fn sample_metrics() -> NodeMetrics {
     let usage = |cores, memory_bytes| Usage {
         cores: Some(cores),
         memory_bytes: Some(memory_bytes),
@@ -177,7 +177,7 @@ fn figures() -> NodeMetrics {
 
 fn page() -> String {
     let state = state();
-    let figures = figures();
+    let sample_metrics = sample_metrics();
     let consensus = Consensus {
         term: 3,
         leader: Some(HERE),
@@ -186,18 +186,23 @@ fn page() -> String {
         applied_index: 12,
         ..Consensus::default()
     };
-    let standing = LocalNodeState::Member {
+    let node_state = LocalNodeState::Member {
         node: HERE,
         cluster: ClusterId::from_bits(1),
         role: Role::Manager,
         addr: String::new(),
         managers: Vec::new(),
     };
-    let report = status_report(&state, &consensus, &standing, state.clock());
+    let report = status_report(&state, &consensus, &node_state, state.clock());
     let mut page = Page::default();
-    node::collect(&figures, false, &mut page);
+    node::collect(&sample_metrics, false, &mut page);
     cluster::collect(&state, &report, &mut page);
-    cluster::collect_manager(HERE, &consensus, &figures.manager.unwrap(), &mut page);
+    cluster::collect_manager(
+        HERE,
+        &consensus,
+        &sample_metrics.manager.unwrap(),
+        &mut page,
+    );
     cluster::collect_election_timeout(Duration::from_millis(150), &mut page);
     page.finish()
 }
@@ -371,8 +376,8 @@ fn namespace_page() -> String {
         }),
     };
     apply(&mut state, Op::Report(vec![report]));
-    let mut figures = figures();
-    for task in &mut figures.tasks {
+    let mut sample_metrics = sample_metrics();
+    for task in &mut sample_metrics.tasks {
         task.usage.containers = vec![ContainerUsage {
             name: "proxy".to_owned(),
             cores: Some(0.125),
@@ -380,7 +385,7 @@ fn namespace_page() -> String {
         }];
     }
     let mut page = Page::default();
-    node::collect(&figures, false, &mut page);
+    node::collect(&sample_metrics, false, &mut page);
     cluster::collect(&state, &Default::default(), &mut page);
     page.finish()
 }
@@ -406,7 +411,7 @@ fn namespaces_selector_services_and_containers_have_metrics() {
 }
 
 #[test]
-fn a_page_is_as_it_always_was() {
+fn metrics_page_matches_golden_file() {
     let program = format!(
         r#"version="{}",level="{}""#,
         env!("CARGO_PKG_VERSION"),
@@ -418,7 +423,7 @@ fn a_page_is_as_it_always_was() {
 }
 
 #[test]
-fn every_metric_of_the_list_can_be_seen() {
+fn every_declared_metric_is_exported() {
     let text = page() + &route_page() + &namespace_page() + &condition_page();
     // Only the server counts requests, and the test state has no rollout.
     let elsewhere = [

@@ -111,13 +111,13 @@ impl IdempotentWrite {
         }
     }
 
-    pub(crate) fn note_proposal(&self, begin: Timestamp, end: Timestamp) {
+    pub(crate) fn record_proposal(&self, begin: Timestamp, end: Timestamp) {
         // Only the first proposal is timed. Later ones count towards the duration of the request as
         // a whole.
         let _ = self.proposed.set((begin, end));
     }
 
-    pub(crate) fn note_rejection(&self, rejected: &Rejected) {
+    pub(crate) fn record_rejection(&self, rejected: &Rejected) {
         if matches!(rejected, Rejected::DoneBefore { .. }) {
             self.lost_race.store(true, Ordering::Relaxed);
         }

@@ -148,10 +148,10 @@ impl RequestContext {
         let proposed = timeout(MANAGER_DEADLINE, self.control.propose(op, origin))
             .await
             .unwrap_or_else(|_| Err(ProposeError::Unknown(timed_out())));
-        write.note_proposal(begin, self.control.now());
+        write.record_proposal(begin, self.control.now());
         match proposed {
             Ok(Reply::Rejected(rejected)) => {
-                write.note_rejection(&rejected);
+                write.record_rejection(&rejected);
                 Err(self.conceal_rejection(rejected).into())
             }
             Ok(reply) => Ok(reply),

@@ -13,7 +13,7 @@ use super::caller::Forbidden;
 use crate::compute;
 
 /// Number of restricted states that are kept.
-const CACHED: usize = 32;
+const CACHED_STATES_MAX: usize = 32;
 
 /// The latest restricted states. Callers poll and stream, and so need the same one many times.
 #[derive(Debug, Default)]
@@ -21,25 +21,26 @@ pub(crate) struct RestrictedStates(Mutex<VecDeque<Restricted>>);
 
 #[derive(Debug)]
 struct Restricted {
-    whole: Weak<State>,
+    unrestricted: Weak<State>,
     namespaces: NamespaceRoles,
     state: Arc<State>,
 }
 
 impl RestrictedStates {
-    fn get(&self, whole: &Arc<State>, namespaces: &NamespaceRoles) -> Arc<State> {
-        let whole_ref = Arc::downgrade(whole);
-        let is_wanted =
-            |it: &&Restricted| it.whole.ptr_eq(&whole_ref) && it.namespaces == *namespaces;
+    fn get(&self, unrestricted: &Arc<State>, namespaces: &NamespaceRoles) -> Arc<State> {
+        let unrestricted_ref = Arc::downgrade(unrestricted);
+        let is_wanted = |it: &&Restricted| {
+            it.unrestricted.ptr_eq(&unrestricted_ref) && it.namespaces == *namespaces
+        };
         if let Some(found) = self.0.lock().iter().find(is_wanted) {
             return found.state.clone();
         }
-        let state = Arc::new(compute::in_place(|| whole.restricted_to(namespaces)));
+        let state = Arc::new(compute::in_place(|| unrestricted.restricted_to(namespaces)));
         let mut entries = self.0.lock();
-        entries.retain(|it| it.whole.strong_count() > 0);
-        entries.truncate(CACHED - 1);
+        entries.retain(|it| it.unrestricted.strong_count() > 0);
+        entries.truncate(CACHED_STATES_MAX - 1);
         entries.push_front(Restricted {
-            whole: whole_ref,
+            unrestricted: unrestricted_ref,
             namespaces: namespaces.clone(),
             state: state.clone(),
         });

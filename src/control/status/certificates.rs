@@ -11,12 +11,12 @@ use super::name;
 const MAX_LISTED: usize = 20;
 
 pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport) {
-    let troubled = state.nodes().filter_map(|node| {
+    let failing = state.nodes().filter_map(|node| {
         let certificate = node.description.certificate.as_ref()?;
         let is_reported = !certificate.trouble.is_empty() && !node.is_down();
         is_reported.then_some((node, certificate))
     });
-    for (node, certificate) in troubled.take(MAX_LISTED) {
+    for (node, certificate) in failing.take(MAX_LISTED) {
         let name = name(node);
         let StatusProblem { what, next } =
             trouble(name, certificate.expires_at, now, &certificate.trouble);
@@ -40,7 +40,7 @@ pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport)
 }
 
 /// Returns the renewal problem that a worker reports about itself.
-pub(crate) fn of_this_node(why: &str) -> StatusProblem {
+pub(crate) fn local_renewal_problem(why: &str) -> StatusProblem {
     StatusProblem {
         what: format!("this node cannot renew its certificate: {why}"),
         next: "fix the cause; renewal is retried automatically".to_owned(),

@@ -20,7 +20,7 @@ pub(crate) fn describe(state: &State, consensus: &Consensus, report: &mut Status
         report.problems.insert(0, problem);
     }
     let leader = consensus.leader.and_then(|id| state.node(id));
-    let blamed = leader.filter(|_| is_leader_off(state));
+    let blamed = leader.filter(|_| is_leader_clock_skewed(state));
     for node in state.nodes().filter(|node| !node.is_down()) {
         let condition = &node.description.condition;
         let clock = condition.clock_ahead.filter(|_| blamed.is_none());
@@ -61,7 +61,7 @@ pub fn with_host_names(text: &str, state: &State) -> String {
 
 /// Returns whether the leader's clock is probably wrong. Each node compares its clock with the
 /// leader's, so the leader is blamed if most nodes report an offset.
-fn is_leader_off(state: &State) -> bool {
+fn is_leader_clock_skewed(state: &State) -> bool {
     let differ = state.nodes().filter(|node| {
         let clock = node.description.condition.clock_ahead;
         clock.is_some() && !node.is_down()
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_from_which_most_differ_is_the_one_that_is_off() {
+    fn clock_skew_against_most_nodes_is_attributed_to_the_leader() {
         let warnings = report([None, Some(9), Some(9), Some(9)]).warnings;
         assert_eq!(warnings.len(), 2, "{warnings:?}");
         assert!(

@@ -58,8 +58,8 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
     if consensus.leader.is_some() {
         // Confirm with a quorum read, because a follower cannot know locally whether its last known
         // leader still leads.
-        let agreed = timeout(QUORUM_READ_DEADLINE, context.control.read()).await;
-        if !matches!(agreed, Ok(Ok(_))) {
+        let quorum_read = timeout(QUORUM_READ_DEADLINE, context.control.read()).await;
+        if !matches!(quorum_read, Ok(Ok(_))) {
             consensus.leader = None;
         }
     }
@@ -70,7 +70,8 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
     };
     let node_state = context.control.standing();
     let now = context.control.cluster_time(&state);
-    let mut report = compute::run(|| examine_in(scope, &state, &consensus, &node_state, now)).await;
+    let mut report =
+        compute::run(|| build_report(scope, &state, &consensus, &node_state, now)).await;
     report.at = now;
     if report.has_quorum && scope == Scope::Cluster {
         report.autopilot = context.control.autopilot(&state);
@@ -80,7 +81,9 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
     // nodes.
     let trouble = context.control.certificate_trouble();
     if let Some(why) = trouble.filter(|_| report.role == Role::Worker.to_string()) {
-        report.problems.push(certificates::of_this_node(&why));
+        report
+            .problems
+            .push(certificates::local_renewal_problem(&why));
     }
     report
 }
@@ -107,10 +110,10 @@ pub(crate) fn examine(
     node_state: &LocalNodeState,
     now: Timestamp,
 ) -> StatusReport {
-    examine_in(Scope::Cluster, state, consensus, node_state, now)
+    build_report(Scope::Cluster, state, consensus, node_state, now)
 }
 
-fn examine_in(
+fn build_report(
     scope: Scope,
     state: &State,
     consensus: &Consensus,
@@ -125,7 +128,7 @@ fn examine_in(
         ..
     } = node_state
     else {
-        return outside(node_state);
+        return non_member_report(node_state);
     };
     let mut report = StatusReport {
         at: now,
@@ -159,14 +162,14 @@ fn examine_in(
     namespaces::describe_quotas(state, &mut report);
     namespaces::describe_selectors(state, &mut report);
     documents::describe(state, &mut report);
-    warnings::of_services(state, &mut report);
+    warnings::add_service_warnings(state, &mut report);
     if scope == Scope::Cluster {
-        warnings::of_cluster(state, consensus, &mut report);
+        warnings::add_cluster_warnings(state, consensus, &mut report);
     }
     report
 }
 
-fn outside(node_state: &LocalNodeState) -> StatusReport {
+fn non_member_report(node_state: &LocalNodeState) -> StatusReport {
     let (role, what, next) = match node_state {
         LocalNodeState::Pending => (
             "joining",
@@ -183,7 +186,7 @@ fn outside(node_state: &LocalNodeState) -> StatusReport {
                 "this host is a clone of the node at {of} and has the same identity, so it runs no tasks"
             );
             let next = "run swarmr leave, then swarmr join, to add it as a separate node";
-            return alone("twin", what, next);
+            return single_problem_report("twin", what, next);
         }
         _ => (
             "none",
@@ -191,11 +194,11 @@ fn outside(node_state: &LocalNodeState) -> StatusReport {
             "run swarmr init to create one, or swarmr join to join one",
         ),
     };
-    alone(role, what.to_owned(), next)
+    single_problem_report(role, what.to_owned(), next)
 }
 
 /// Returns the report of a node that is not an active member of a cluster.
-fn alone(role: &str, what: String, next: &str) -> StatusReport {
+fn single_problem_report(role: &str, what: String, next: &str) -> StatusReport {
     StatusReport {
         role: role.to_owned(),
         problems: vec![StatusProblem {
@@ -224,13 +227,13 @@ fn describe_worker(managers: &[(NodeId, String)], report: &mut StatusReport) {
 
 /// Returns whether enough voters respond to commit a write.
 fn has_quorum(consensus: &Consensus) -> bool {
-    consensus.leader.is_some() && answering(consensus) >= consensus.quorum()
+    consensus.leader.is_some() && reachable_voters(consensus) >= consensus.quorum()
 }
 
-fn answering(consensus: &Consensus) -> usize {
+fn reachable_voters(consensus: &Consensus) -> usize {
     let voters = consensus.voters.iter();
-    let answering = voters.filter(|voter| !consensus.unreachable.contains(voter));
-    answering.count()
+    let reachable_voters = voters.filter(|voter| !consensus.unreachable.contains(voter));
+    reachable_voters.count()
 }
 
 pub fn name(node: &Node) -> &str {

@@ -12,7 +12,7 @@ use swarmr_state::objects::task::Waiting;
 use swarmr_state::{Node, State};
 
 use super::alerts::{DRAIN_BLOCKED, MANAGER_SILENT, NODE_DOWN, QUORUM_AT_RISK, QUORUM_LOST};
-use super::{MAX_PROBLEMS, answering, name, name_of};
+use super::{MAX_PROBLEMS, name, name_of, reachable_voters};
 
 pub(super) fn describe_nodes(state: &State, consensus: &Consensus, report: &mut StatusReport) {
     for node in state.nodes() {
@@ -67,7 +67,7 @@ pub(super) fn missing_managers(
     for id in lost.iter().copied() {
         let node = state.node(*id);
         let since = match consensus.missed_since.get(id) {
-            Some(since) => since_then(*since, now),
+            Some(since) => format_elapsed(*since, now),
             None => node.map(|node| since(node, now)).unwrap_or_default(),
         };
         let addr = node.map_or("unknown", |node| node.addr.as_str());
@@ -83,7 +83,7 @@ pub(super) fn missing_managers(
         );
     }
     let is_at_risk =
-        !consensus.unreachable.is_empty() && answering(consensus) == consensus.quorum();
+        !consensus.unreachable.is_empty() && reachable_voters(consensus) == consensus.quorum();
     if !report.has_quorum {
         let voters = consensus.voters.len();
         let what = format!(
@@ -195,13 +195,13 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
 
 fn since(node: &Node, now: Timestamp) -> String {
     if node.is_down() {
-        since_then(node.status.since, now)
+        format_elapsed(node.status.since, now)
     } else {
         String::new()
     }
 }
 
-fn since_then(then: Timestamp, now: Timestamp) -> String {
+fn format_elapsed(then: Timestamp, now: Timestamp) -> String {
     let seconds = (now - then).0.max(0) / 1_000_000_000;
     let age = match seconds {
         0..120 => format!("{seconds} s"),

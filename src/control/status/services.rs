@@ -23,9 +23,9 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
     }
     let counts = service::status(service, state);
     let running = counts.running_tasks;
-    let wanted = counts.expected_tasks();
+    let desired = counts.expected_tasks();
     let rollout = service.rollout.as_ref();
-    let rolls = rollout.is_some_and(|rollout| rollout.state.is_active());
+    let is_rolling_out = rollout.is_some_and(|rollout| rollout.state.is_active());
     if service.stopped {
         report.warnings.push(format!(
             "service {0} is stopped: to start it, run swarmr service start {0}",
@@ -34,18 +34,18 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
         return;
     }
     let failed = describe_final_failures(state, service, report);
-    let has_converged = running == wanted || running + failed == wanted;
-    if !has_converged || rolls {
+    let has_converged = running == desired || running + failed == desired;
+    if !has_converged || is_rolling_out {
         let progress = rollout
             .filter(|rollout| rollout.state.is_active())
             .map(|rollout| {
                 let done = service::arrived(service, rollout, state);
                 let kind = rollout.noun();
-                format!(", {kind} in progress ({done} of {wanted} tasks)")
+                format!(", {kind} in progress ({done} of {desired} tasks)")
             })
             .unwrap_or_default();
         report.converging.push(format!(
-            "{}: {running}/{wanted} running{progress}",
+            "{}: {running}/{desired} running{progress}",
             service.name()
         ));
     }

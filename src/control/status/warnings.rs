@@ -27,7 +27,7 @@ const TASKS_PER_FAILURE: usize = 50;
 /// Maximum age of the last backup.
 const BACKED_UP_WITHIN: Nanos = Nanos::from_secs(7 * 24 * 3600);
 
-pub(super) fn of_services(state: &State, report: &mut StatusReport) {
+pub(super) fn add_service_warnings(state: &State, report: &mut StatusReport) {
     for service in state.services() {
         warn_of_weights(state, service, report);
         warn_of_failures(state, service, report);
@@ -40,7 +40,11 @@ pub(super) fn of_services(state: &State, report: &mut StatusReport) {
     }
 }
 
-pub(super) fn of_cluster(state: &State, consensus: &Consensus, report: &mut StatusReport) {
+pub(super) fn add_cluster_warnings(
+    state: &State,
+    consensus: &Consensus,
+    report: &mut StatusReport,
+) {
     warn_of_nodes(state, consensus, report);
     warn_of_versions(state, report);
     report.warnings.extend(super::engines::warnings(state));
@@ -83,15 +87,15 @@ fn warn_of_failures(state: &State, service: &Service, report: &mut StatusReport)
 /// Reports that there are fewer managers than autopilot is configured to keep. Adds an alert but no
 /// warning, because the report's autopilot line already shows the shortage.
 fn warn_of_missing_managers(state: &State, report: &mut StatusReport) {
-    let Some(wanted) = state.autopilot().map(|it| usize::from(it.managers)) else {
+    let Some(desired) = state.autopilot().map(|it| usize::from(it.managers)) else {
         return;
     };
     let managers = state
         .nodes()
         .filter(|node| node.member.is_some() && !node.is_down());
     let has = managers.count();
-    if has < wanted {
-        let what = format!("the cluster has {has} of {wanted} desired managers");
+    if has < desired {
+        let what = format!("the cluster has {has} of {desired} desired managers");
         let next = "add a node, or start those that are down; swarmr status shows the cause";
         report.alert(MANAGERS_MISSING, ("", None), &what, next);
     }

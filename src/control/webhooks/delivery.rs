@@ -75,14 +75,14 @@ impl Delivery {
     /// the newest version of its secret.
     pub(super) async fn send(
         &self,
-        want: &WebhookSpec,
+        spec: &WebhookSpec,
         state: &State,
         now: Timestamp,
     ) -> Result<(), DeliveryError> {
-        let target = want.url.parse::<Target>();
+        let target = spec.url.parse::<Target>();
         let target = target.map_err(|error| PostError::Unreachable(error.to_string()))?;
-        let mut headers = self.headers(want, now);
-        if let Some(name) = &want.authorization_secret {
+        let mut headers = self.headers(spec, now);
+        if let Some(name) = &spec.authorization_secret {
             let value = state.route_secret(name);
             let value = value.ok_or_else(|| format!("secret {name} not found"));
             let value = value.and_then(|value| authorization(name, value));
@@ -99,9 +99,9 @@ impl Delivery {
         }
     }
 
-    fn headers(&self, want: &WebhookSpec, now: Timestamp) -> HeaderMap {
+    fn headers(&self, spec: &WebhookSpec, now: Timestamp) -> HeaderMap {
         let second = now.0 / 1_000_000_000;
-        let signature = want.secret.as_ref().map(|secret| {
+        let signature = spec.secret.as_ref().map(|secret| {
             let key = hmac::Key::new(hmac::HMAC_SHA256, secret.expose());
             let mut signed = hmac::Context::with_key(&key);
             signed.update(format!("{}.{second}.", self.id).as_bytes());
@@ -131,9 +131,9 @@ mod tests {
 
     /// Uses the example from the specification (standard-webhooks/spec).
     #[test]
-    fn it_is_signed_as_the_standard_has_it() {
+    fn signature_matches_the_standard_webhooks_example() {
         let secret = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
-        let want = WebhookSpec {
+        let spec = WebhookSpec {
             url: String::new(),
             events: Vec::new(),
             secret: Some(SecretPayload::new(secret)),
@@ -145,7 +145,7 @@ mod tests {
             content_headers: HeaderMap::new(),
             body: br#"{"test": 2432232314}"#.to_vec(),
         };
-        let headers = delivery.headers(&want, Timestamp(1_614_265_330_000_000_000));
+        let headers = delivery.headers(&spec, Timestamp(1_614_265_330_000_000_000));
         let pairs = |name: HeaderName| headers.get(name).unwrap().to_str().unwrap().to_owned();
         assert_eq!(pairs(TIMESTAMP), "1614265330");
         assert_eq!(

@@ -28,7 +28,7 @@ use crate::request::RequestContext;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of checks between two commits of the delivery progress. Events delivered since the last
 /// commit may be sent again after a leader change.
-const NOTE_EVERY: u32 = 5;
+const CHECKS_PER_COMMIT: u32 = 5;
 
 /// Delivers events while this manager is the leader. Runs until the server shuts down.
 pub(crate) async fn follow(context: RequestContext) {
@@ -42,12 +42,12 @@ async fn deliver(context: &RequestContext) {
     let control = &context.control;
     let mut states = control.watch_state();
     let mut workers: BTreeMap<String, DeliveryWorker> = BTreeMap::new();
-    let mut looks: u32 = 0;
+    let mut check_count: u32 = 0;
     loop {
         if workers.is_empty() {
             // Most clusters have no webhooks, so wait for one instead of polling.
-            let has_some = |state: &Arc<State>| state.webhooks().next().is_some();
-            if states.wait_for(has_some).await.is_err() {
+            let has_webhooks = |state: &Arc<State>| state.webhooks().next().is_some();
+            if states.wait_for(has_webhooks).await.is_err() {
                 return;
             }
         }
@@ -57,12 +57,14 @@ async fn deliver(context: &RequestContext) {
         } else {
             workers.clear()
         }
-        looks = looks.wrapping_add(1);
-        let news = news(&state, &workers);
-        if looks.is_multiple_of(NOTE_EVERY) && !news.is_empty() {
+        check_count = check_count.wrapping_add(1);
+        let uncommitted_progress = uncommitted_progress(&state, &workers);
+        if check_count.is_multiple_of(CHECKS_PER_COMMIT) && !uncommitted_progress.is_empty() {
             // A failed proposal is retried at the next interval.
-            let noted = control.propose(Op::NoteDeliveries(news), None).await;
-            if let Err(error) = noted {
+            let committed = control
+                .propose(Op::NoteDeliveries(uncommitted_progress), None)
+                .await;
+            if let Err(error) = committed {
                 tracing::debug!(%error, "failed to commit webhook delivery progress");
             }
         }
@@ -78,7 +80,7 @@ fn reconcile_workers(
 ) {
     workers.retain(|name, worker| {
         let webhook = state.webhook(name);
-        webhook.is_some_and(|it| it.meta.created_at == worker.made_at)
+        webhook.is_some_and(|it| it.meta.created_at == worker.created_at)
     });
     for webhook in state.webhooks() {
         workers.entry(webhook.name.clone()).or_insert_with(|| {
@@ -92,16 +94,19 @@ fn reconcile_workers(
 }
 
 /// Returns the progress of each worker that differs from the progress recorded in the state.
-fn news(state: &State, workers: &BTreeMap<String, DeliveryWorker>) -> Vec<(String, Delivered)> {
+fn uncommitted_progress(
+    state: &State,
+    workers: &BTreeMap<String, DeliveryWorker>,
+) -> Vec<(String, Delivered)> {
     let progress = workers.iter().map(|(name, worker)| {
         let progress = worker.progress.borrow().clone();
         (name.clone(), progress)
     });
-    let is_news = |(name, progress): &(String, Delivered)| {
+    let is_uncommitted = |(name, progress): &(String, Delivered)| {
         let known = state.webhook(name);
         known.is_some_and(|known| known.progress != *progress)
     };
-    progress.filter(is_news).collect()
+    progress.filter(is_uncommitted).collect()
 }
 
 /// Sends a test event to a webhook.

@@ -23,27 +23,27 @@ const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs
 /// Bounds the pause that a receiver can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// Age at which an undelivered event is dropped.
-const OLD: Nanos = Nanos::from_secs(24 * 3600);
+const EVENT_AGE_MAX: Nanos = Nanos::from_secs(24 * 3600);
 /// Tolerance when resuming from the previous leader's progress. Each manager samples the state on
 /// its own, so their timestamps for a removal event may differ by this much. Events within this
 /// window may be delivered twice after a leader change.
-const SLACK: Nanos = Nanos::from_secs(2);
+const RESUME_TOLERANCE: Nanos = Nanos::from_secs(2);
 /// Number of client error responses after which an event is dropped.
 const REFUSALS_MAX: u32 = 5;
 /// Maximum length of a failure message, in bytes. All managers store the message, and a TLS error
 /// may quote thousands of host names from the receiver's certificate.
-const TROUBLE_BYTES_MAX: usize = 500;
+const ERROR_BYTES_MAX: usize = 500;
 
 /// A handle to the worker, which stops when this is dropped.
 #[derive(Debug)]
 pub(super) struct DeliveryWorker {
     /// The webhook's creation time, which distinguishes it from one recreated under the same name.
-    pub(super) made_at: Timestamp,
+    pub(super) created_at: Timestamp,
     pub(super) progress: watch::Receiver<Delivered>,
     _work: AbortOnDropHandle<()>,
 }
 
-struct Work {
+struct DeliveryLoop {
     control: Arc<dyn Control>,
     webhook: Arc<Webhook>,
     progress: watch::Sender<Delivered>,
@@ -63,30 +63,30 @@ impl DeliveryWorker {
             until: webhook.progress.until,
             trouble: String::new(),
         });
-        let made_at = webhook.meta.created_at;
-        let work = Work {
+        let created_at = webhook.meta.created_at;
+        let work = DeliveryLoop {
             control,
             webhook,
             progress,
         };
         let reader = Reader::new(events, true);
         Self {
-            made_at,
+            created_at,
             progress: watch,
             _work: AbortOnDropHandle::new(tokio::spawn(work.run(reader))),
         }
     }
 }
 
-impl Work {
+impl DeliveryLoop {
     async fn run(self, mut reader: Reader) {
-        while let Some((moment, at)) = reader.next_moment().await {
+        while let Some((moment, at)) = reader.next_batch().await {
             let shown = Timestamp(moment.first().map_or(0, |event| event.time_nano));
             let previous = self.webhook.progress.until;
             // `at` and `former` are steady times. After the clock was set back, a new event may be
             // dated before the webhook's creation.
             let is_older = shown <= self.webhook.meta.created_at && at <= previous;
-            if is_older || at + SLACK <= previous {
+            if is_older || at + RESUME_TOLERANCE <= previous {
                 continue;
             }
             let kinds = &self.webhook.want.events;
@@ -122,7 +122,7 @@ impl Work {
                 .await
                 .err()?;
             let mut trouble = error.to_string();
-            trouble.truncate(trouble.floor_char_boundary(TROUBLE_BYTES_MAX));
+            trouble.truncate(trouble.floor_char_boundary(ERROR_BYTES_MAX));
             tracing::debug!(
                 webhook = name,
                 id = delivery.id,
@@ -132,7 +132,7 @@ impl Work {
             refusals += u32::from(is_refusal(&error));
             let state = self.control.local_state();
             let age = self.control.cluster_time(&state) - state.to_cluster_time(at);
-            if refusals == REFUSALS_MAX || age > OLD {
+            if refusals == REFUSALS_MAX || age > EVENT_AGE_MAX {
                 tracing::warn!(
                     webhook = name,
                     id = delivery.id,
@@ -162,8 +162,8 @@ fn delay_after(error: &DeliveryError, backoff: Duration) -> Duration {
 
 /// Returns whether a retry would most likely fail in the same way.
 fn is_refusal(error: &DeliveryError) -> bool {
-    let passes = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
-    matches!(error, DeliveryError::Post(PostError::Refused(status)) if status.is_client_error() && !passes.contains(status))
+    let transient = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
+    matches!(error, DeliveryError::Post(PostError::Refused(status)) if status.is_client_error() && !transient.contains(status))
 }
 
 #[cfg(test)]

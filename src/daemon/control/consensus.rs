@@ -19,7 +19,7 @@ pub(super) fn of(manager: &Manager) -> Consensus {
         Some((id, missing.since(id)?))
     };
     let time_limit = UNREACHABLE_AFTER.max(manager.store().raft().timing().election_max);
-    let silent = |member: &&swarmr_raft::Member| match status.peers.get(&member.id) {
+    let is_unreachable = |member: &&swarmr_raft::Member| match status.peers.get(&member.id) {
         Some(peer) => peer.last_ack.is_none_or(|at| at.elapsed() > time_limit),
         // Only the leader is in contact with all voters. Followers rely on gossip.
         None => !status.is_leader() && missed_since(member).is_some(),
@@ -31,7 +31,7 @@ pub(super) fn of(manager: &Manager) -> Consensus {
         unreachable: status
             .members
             .iter()
-            .filter(silent)
+            .filter(is_unreachable)
             .filter_map(id_of)
             .collect(),
         missed_since: status.members.iter().filter_map(missed_since).collect(),

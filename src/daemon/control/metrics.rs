@@ -13,7 +13,7 @@ use crate::Daemon;
 
 /// Deadline for reading the data path's metrics. The data path may be busy, and a metrics collector
 /// waits only a few seconds for all nodes.
-const NETWORK_WITHIN: Duration = Duration::from_secs(2);
+const NETWORK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Daemon {
     pub(crate) async fn gather_metrics(&self) -> NodeMetrics {
@@ -21,7 +21,7 @@ impl Daemon {
         let Some(node) = node else {
             return NodeMetrics::default();
         };
-        let network = timeout(NETWORK_WITHIN, node.agent.network_figures()).await;
+        let network = timeout(NETWORK_TIMEOUT, node.agent.network_figures()).await;
         let load = node.agent.load();
         NodeMetrics {
             manager: node.manager().map(|manager| manager.store().figures()),

@@ -42,7 +42,7 @@ use crate::peers::engines;
 use crate::storage::audit_log;
 
 /// How long a request waits for the manager to start on a node with the manager role.
-const MANAGER_WITHIN: std::time::Duration = std::time::Duration::from_millis(1_800);
+const MANAGER_START_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(1_800);
 
 impl Daemon {
     /// Makes the tasks and sockets that `work` creates belong to the node's runtime instead of the
@@ -76,12 +76,12 @@ impl Daemon {
 
     /// Like `manager`, but waits briefly. The manager restarts when the cluster version is raised,
     /// and clients should not notice that.
-    async fn manager_soon(&self) -> Result<Arc<Manager>, Unavailable> {
+    async fn wait_for_manager(&self) -> Result<Arc<Manager>, Unavailable> {
         let node = self.node.borrow().clone();
         if let Some(node) = node.filter(|node| node.role() == Role::Manager) {
             let mut manager = node.watch_manager();
-            let begun = manager.wait_for(Option::is_some);
-            let _ = tokio::time::timeout(MANAGER_WITHIN, begun).await;
+            let started = manager.wait_for(Option::is_some);
+            let _ = tokio::time::timeout(MANAGER_START_TIMEOUT, started).await;
         }
         self.manager()
     }
@@ -136,7 +136,7 @@ impl Control for Daemon {
     }
 
     async fn read(&self) -> Result<Arc<State>, Unavailable> {
-        let manager = self.manager_soon().await?;
+        let manager = self.wait_for_manager().await?;
         self.on_node(manager.store().read()).await
     }
 
@@ -147,10 +147,10 @@ impl Control for Daemon {
         let raft = manager.store().raft();
         let status = raft.status();
         let known = status.committed.unwrap_or(0);
-        let made = status.applied.unwrap_or(0);
+        let applied = status.applied.unwrap_or(0);
         Lag {
             silence: raft.last_contact().map(|at| at.elapsed()),
-            changes: known.saturating_sub(made),
+            changes: known.saturating_sub(applied),
         }
     }
 
@@ -163,7 +163,7 @@ impl Control for Daemon {
 
     async fn propose(&self, op: Op, origin: Option<Origin>) -> Result<Reply, ProposeError> {
         let is_about_lock = matches!(op, Op::UpdateCluster { .. });
-        let manager = self.manager_soon().await?;
+        let manager = self.wait_for_manager().await?;
         let reply = self.on_node(manager.store().propose(op, origin)).await?;
         // If the update enabled autolock, lock this manager's keys before replying, because the
         // client may power this host off right afterwards.

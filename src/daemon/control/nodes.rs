@@ -22,20 +22,20 @@ use crate::node::Node;
 use crate::peers::engines;
 
 /// Deadline for another node to check its networks for drift and repair them.
-const EXAMINE_WITHIN: Duration = Duration::from_secs(60);
+const DRIFT_CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Deadline for another node to list its images.
-const IMAGES_WITHIN: Duration = Duration::from_secs(5);
-const MISSING_WITHIN: Duration = Duration::from_secs(2);
-const LOAD_HISTORY_WITHIN: Duration = Duration::from_secs(5);
-const REMOVE_IMAGE_WITHIN: Duration = Duration::from_secs(30);
-const PRUNE_IMAGES_WITHIN: Duration = Duration::from_secs(300);
-const LIST_LOGS_WITHIN: Duration = Duration::from_secs(4);
-const READ_LOG_WITHIN: Duration = Duration::from_secs(9);
+const IMAGES_TIMEOUT: Duration = Duration::from_secs(5);
+const MISSING_PATHS_TIMEOUT: Duration = Duration::from_secs(2);
+const LOAD_HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
+const REMOVE_IMAGE_TIMEOUT: Duration = Duration::from_secs(30);
+const PRUNE_IMAGES_TIMEOUT: Duration = Duration::from_secs(300);
+const LIST_LOGS_TIMEOUT: Duration = Duration::from_secs(4);
+const READ_LOG_TIMEOUT: Duration = Duration::from_secs(9);
 /// Deadline for another node to list its volumes and compute their sizes.
-const VOLUMES_WITHIN: Duration = Duration::from_secs(6);
+const VOLUMES_TIMEOUT: Duration = Duration::from_secs(6);
 /// Deadline for another node to remove a volume. Deleting many files is slow.
-const REMOVE_VOLUME_WITHIN: Duration = Duration::from_secs(120);
+const REMOVE_VOLUME_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) async fn examine(
     here: &Node,
@@ -51,7 +51,7 @@ pub(super) async fn examine(
         node,
         addr,
         &ControlRequest::Examine { mend },
-        EXAMINE_WITHIN,
+        DRIFT_CHECK_TIMEOUT,
     )
     .await?
     {
@@ -68,7 +68,7 @@ pub(super) async fn images(
     if node == here.id {
         return here.agent.images().await.map_err(|error| error.to_string());
     }
-    match ask(here, node, addr, &ControlRequest::Images, IMAGES_WITHIN).await? {
+    match ask(here, node, addr, &ControlRequest::Images, IMAGES_TIMEOUT).await? {
         ControlResponse::Images(images) => Ok(images),
         other => Err(unexpected(&other)),
     }
@@ -88,7 +88,7 @@ pub(super) async fn missing_paths(
         node,
         addr,
         &ControlRequest::Missing { paths },
-        MISSING_WITHIN,
+        MISSING_PATHS_TIMEOUT,
     )
     .await?
     {
@@ -107,10 +107,10 @@ pub(super) async fn remove_image(
         let removed = here.agent.remove_image(image).await;
         return removed.map_err(|error| error.to_string());
     }
-    let question = ControlRequest::RemoveImage {
+    let control_request = ControlRequest::RemoveImage {
         image: image.to_owned(),
     };
-    match ask(here, node, addr, &question, REMOVE_IMAGE_WITHIN).await? {
+    match ask(here, node, addr, &control_request, REMOVE_IMAGE_TIMEOUT).await? {
         ControlResponse::Done => Ok(()),
         other => Err(unexpected(&other)),
     }
@@ -132,7 +132,7 @@ pub(super) async fn prune_images(
         here,
         node,
         &ControlRequest::PruneImages { dry_run },
-        PRUNE_IMAGES_WITHIN,
+        PRUNE_IMAGES_TIMEOUT,
     )
     .await?
     {
@@ -157,7 +157,7 @@ pub(super) async fn retained_logs(
         here,
         node,
         &ControlRequest::RetainedLogs(filter),
-        LIST_LOGS_WITHIN,
+        LIST_LOGS_TIMEOUT,
     )
     .await?
     {
@@ -176,8 +176,8 @@ pub(super) async fn retained_log_part(
         let part = here.agent.retained_log_part(container, number).await;
         return part.map_err(NodeRequestError::new);
     }
-    let question = ControlRequest::RetainedLogPart { container, number };
-    match request(here, node, &question, READ_LOG_WITHIN).await? {
+    let control_request = ControlRequest::RetainedLogPart { container, number };
+    match request(here, node, &control_request, READ_LOG_TIMEOUT).await? {
         ControlResponse::RetainedLogPart(frames) => Ok(frames),
         other => Err(NodeRequestError::new(unexpected(&other))),
     }
@@ -186,13 +186,13 @@ pub(super) async fn retained_log_part(
 async fn request(
     here: &Node,
     node: &ClusterNode,
-    question: &ControlRequest,
-    within: Duration,
+    control_request: &ControlRequest,
+    time_limit: Duration,
 ) -> Result<ControlResponse, NodeRequestError> {
     if !node.responds() {
         return Err(NodeRequestError::new("it is unreachable"));
     }
-    let response = ask(here, node.id, &node.addr, question, within).await;
+    let response = ask(here, node.id, &node.addr, control_request, time_limit).await;
     response.map_err(NodeRequestError::new)
 }
 
@@ -202,13 +202,13 @@ pub(super) async fn volumes_of(
     node: NodeId,
 ) -> Result<Vec<HeldVolume>, String> {
     if node == here.id {
-        return match tokio::time::timeout(VOLUMES_WITHIN, here.agent.volumes()).await {
+        return match tokio::time::timeout(VOLUMES_TIMEOUT, here.agent.volumes()).await {
             Ok(listed) => listed.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("no response within {VOLUMES_WITHIN:?}")),
+            Err(_) => Err(format!("no response within {VOLUMES_TIMEOUT:?}")),
         };
     }
     let addr = address_of(state, node)?;
-    match ask(here, node, &addr, &ControlRequest::Volumes, VOLUMES_WITHIN).await? {
+    match ask(here, node, &addr, &ControlRequest::Volumes, VOLUMES_TIMEOUT).await? {
         ControlResponse::Volumes(volumes) => Ok(volumes),
         other => Err(unexpected(&other)),
     }
@@ -227,7 +227,7 @@ pub(super) async fn remove_volume(
     let addr = address_of(state, node)?;
     let name = name.to_owned();
     let request = ControlRequest::RemoveVolume { name };
-    match ask(here, node, &addr, &request, REMOVE_VOLUME_WITHIN).await? {
+    match ask(here, node, &addr, &request, REMOVE_VOLUME_TIMEOUT).await? {
         ControlResponse::Done => Ok(()),
         other => Err(unexpected(&other)),
     }
@@ -245,7 +245,7 @@ pub(super) async fn volume_deletion(
     }
     let addr = address_of(state, node)?;
     let request = ControlRequest::VolumeDeletion(request);
-    match ask(here, node, &addr, &request, REMOVE_VOLUME_WITHIN).await? {
+    match ask(here, node, &addr, &request, REMOVE_VOLUME_TIMEOUT).await? {
         ControlResponse::Done => Ok(()),
         other => Err(unexpected(&other)),
     }
@@ -270,17 +270,17 @@ pub(super) async fn load_history(
     here: &Node,
     node: NodeId,
     addr: &str,
-    want: HistoryQuery,
+    query: HistoryQuery,
 ) -> Result<LoadHistory, String> {
     if node == here.id {
-        return Ok(here.agent.load_history(want));
+        return Ok(here.agent.load_history(query));
     }
-    let asked = async {
+    let fetch = async {
         let endpoint = engines::open(&here.pool, node, addr).await?;
-        load_history_of(endpoint, want).await
+        load_history_of(endpoint, query).await
     };
-    let answer = tokio::time::timeout(LOAD_HISTORY_WITHIN, asked).await;
-    answer.unwrap_or_else(|_| Err(format!("no response within {LOAD_HISTORY_WITHIN:?}")))
+    let response = tokio::time::timeout(LOAD_HISTORY_TIMEOUT, fetch).await;
+    response.unwrap_or_else(|_| Err(format!("no response within {LOAD_HISTORY_TIMEOUT:?}")))
 }
 
 fn address_of(state: &State, node: NodeId) -> Result<String, String> {
@@ -293,16 +293,16 @@ async fn ask(
     here: &Node,
     node: NodeId,
     addr: &str,
-    question: &ControlRequest,
-    within: Duration,
+    control_request: &ControlRequest,
+    time_limit: Duration,
 ) -> Result<ControlResponse, String> {
-    match peers::ask(&here.pool, node, addr, question, within).await {
+    match peers::ask(&here.pool, node, addr, control_request, time_limit).await {
         Ok(ControlResponse::Refused(why)) => Err(why),
-        Ok(answer) => Ok(answer),
+        Ok(response) => Ok(response),
         Err(error) => Err(error.to_string()),
     }
 }
 
-fn unexpected(answer: &ControlResponse) -> String {
-    format!("unexpected response: {answer:?}")
+fn unexpected(response: &ControlResponse) -> String {
+    format!("unexpected response: {response:?}")
 }

@@ -214,7 +214,7 @@ fn list(interfaces: &[Interface]) -> String {
 mod tests {
     use super::*;
 
-    fn machine() -> Vec<Interface> {
+    fn host_interfaces() -> Vec<Interface> {
         [
             ("lo", "127.0.0.1"),
             ("eth0", "10.0.0.5"),
@@ -230,20 +230,22 @@ mod tests {
 
     #[test]
     fn the_only_address_others_could_dial_is_advertised() {
-        let listen_on = listen("", &machine()).unwrap();
+        let listen_on = listen("", &host_interfaces()).unwrap();
         assert_eq!(listen_on.to_string(), "0.0.0.0:2377");
         assert_eq!(
-            advertise("", listen_on, &machine()).unwrap().to_string(),
+            advertise("", listen_on, &host_interfaces())
+                .unwrap()
+                .to_string(),
             "10.0.0.5:2377"
         );
         assert_eq!(
-            advertise("eth0:77", listen_on, &machine())
+            advertise("eth0:77", listen_on, &host_interfaces())
                 .unwrap()
                 .to_string(),
             "10.0.0.5:77"
         );
         assert_eq!(
-            advertise("10.9.9.9", listen_on, &machine())
+            advertise("10.9.9.9", listen_on, &host_interfaces())
                 .unwrap()
                 .to_string(),
             "10.9.9.9:2377"
@@ -252,14 +254,14 @@ mod tests {
 
     #[test]
     fn invalid_address_is_rejected_with_alternatives() {
-        let listen_on = listen("", &machine()).unwrap();
-        let error = advertise("wlan7", listen_on, &machine()).unwrap_err();
+        let listen_on = listen("", &host_interfaces()).unwrap();
+        let error = advertise("wlan7", listen_on, &host_interfaces()).unwrap_err();
         assert!(error.to_string().contains("10.0.0.5 on eth0"), "{error}");
-        let error = advertise("0.0.0.0", listen_on, &machine()).unwrap_err();
+        let error = advertise("0.0.0.0", listen_on, &host_interfaces()).unwrap_err();
         assert!(matches!(error, AddressError::Unspecified { .. }), "{error}");
-        let error = advertise("eth0:port", listen_on, &machine()).unwrap_err();
+        let error = advertise("eth0:port", listen_on, &host_interfaces()).unwrap_err();
         assert!(matches!(error, AddressError::Port { .. }), "{error}");
-        let mut two = machine();
+        let mut two = host_interfaces();
         two.push(Interface {
             name: "eth1".to_owned(),
             address: "10.1.0.5".parse().unwrap(),

@@ -56,7 +56,7 @@ pub(crate) fn launch(
     format: LogFormat,
 ) -> anyhow::Result<Launch> {
     let folder = state_dir.join(COMMAND);
-    let words: [OsString; 6] = [
+    let args: [OsString; 6] = [
         COMMAND.into(),
         folder.clone().into(),
         "--log-level".into(),
@@ -69,7 +69,7 @@ pub(crate) fn launch(
     ];
     Ok(Launch {
         program: program()?,
-        arguments: words.to_vec(),
+        arguments: args.to_vec(),
         folder,
     })
 }

@@ -28,7 +28,7 @@ use super::{dataplane, proxy};
 use crate::process::options::DaemonOptions;
 use crate::storage::disk::StateDirectory;
 
-const VOLUMES_WITHIN: Duration = Duration::from_secs(2);
+const VOLUMES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The container runtime and the network driver of this host.
 #[derive(Debug, Clone)]
@@ -185,7 +185,8 @@ impl Engine {
             )
         })?;
         // A volume plugin may hang. The agent reports the volumes later in that case.
-        let volumes = tokio::time::timeout(VOLUMES_WITHIN, described_volumes(&*self.runtime)).await;
+        let volumes =
+            tokio::time::timeout(VOLUMES_TIMEOUT, described_volumes(&*self.runtime)).await;
         Ok(NodeDescription {
             volumes: volumes.ok().and_then(Result::ok),
             hostname: self.hostname(),

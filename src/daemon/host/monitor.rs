@@ -15,12 +15,12 @@ use tokio::time::{Instant, sleep};
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// Interval for polling the host name and `resolv.conf`, for which there are no change
 /// notifications.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for rereading the kernel's tables if no IPv4 address or route change is notified.
-const REREAD: Duration = Duration::from_secs(30);
+const REREAD_INTERVAL: Duration = Duration::from_secs(30);
 /// Delay between a change notification and the read, because changes come in bursts, as when DHCP
 /// replaces an address and its routes.
-const SETTLE: Duration = Duration::from_millis(200);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(200);
 /// Rate limit for reporting route changes: a burst of this many, then one per `ROUTES_INTERVAL`.
 /// Each report changes the node's description, which is a replicated write, and routes change
 /// constantly on some hosts.
@@ -51,19 +51,19 @@ pub(crate) async fn watch() -> anyhow::Result<watch::Receiver<Arc<Host>>> {
     });
     let (sender, receiver) = watch::channel(Arc::new(read(&tables)?));
     tokio::spawn(exit_on_panic(async move {
-        let mut reread_at = Instant::now() + REREAD;
+        let mut reread_at = Instant::now() + REREAD_INTERVAL;
         let mut budget = Budget(Instant::now());
         while !sender.is_closed() {
             tokio::select! {
                 () = monitor.changed() => {
-                    sleep(SETTLE).await;
+                    sleep(DEBOUNCE_DELAY).await;
                     reread_at = Instant::now();
                 }
-                () = sleep(POLL) => {}
+                () = sleep(POLL_INTERVAL) => {}
             }
             if Instant::now() >= reread_at {
                 match monitor.read().await {
-                    Ok(read) => (tables, reread_at) = (read, Instant::now() + REREAD),
+                    Ok(read) => (tables, reread_at) = (read, Instant::now() + REREAD_INTERVAL),
                     Err(error) => tracing::debug!(%error, "{unreadable}"),
                 }
             }

@@ -32,7 +32,7 @@ pub(crate) async fn follow(daemon: Arc<Daemon>, stop: CancellationToken) {
     let mut original = daemon.original.subscribe();
     loop {
         let of = original.borrow_and_update().clone();
-        let is_twin = of.is_some();
+        let is_clone = of.is_some();
         if let Some(of) = of {
             daemon.stop_as_clone(&of).await;
             let told = tokio::select! {
@@ -49,7 +49,7 @@ pub(crate) async fn follow(daemon: Arc<Daemon>, stop: CancellationToken) {
         tokio::select! {
             () = stop.cancelled() => return,
             changed = original.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(REPORT_INTERVAL), if is_twin => {}
+            () = tokio::time::sleep(REPORT_INTERVAL), if is_clone => {}
         }
     }
 }
@@ -120,13 +120,13 @@ impl Daemon {
         };
         let hello = Bytes::from(codec::encode(&hello)?);
         for manager in &settings.managers {
-            let answer = match send_hello(&endpoint, manager, &hello).await {
+            let response = match send_hello(&endpoint, manager, &hello).await {
                 Some(ToAgent::Redirect {
                     leader: Some(leader),
                 }) => send_hello(&endpoint, &leader, &hello).await,
-                answer => answer,
+                response => response,
             };
-            if matches!(answer, Some(ToAgent::Twin { .. })) {
+            if matches!(response, Some(ToAgent::Twin { .. })) {
                 break;
             }
         }
@@ -147,8 +147,8 @@ async fn send_hello(endpoint: &Endpoint, manager: &ManagerAddr, hello: &Bytes) -
             .await
             .ok()?;
         stream.send(hello.clone()).await.ok()?;
-        let answer = stream.recv().await.ok()??;
-        codec::decode(&answer).ok()
+        let response = stream.recv().await.ok()??;
+        codec::decode(&response).ok()
     };
     timeout(REPORT_TIMEOUT, message).await.ok()?
 }

@@ -41,12 +41,13 @@ impl Daemon {
         )?;
         let cluster = ClusterId::from_bits(fresh_id());
         let id = NodeId::from_bits(fresh_id());
-        let life = &mut request.spec.ca_config.node_cert_expiry;
-        *life = life
-            .filter(|life| *life > Nanos::ZERO)
+        let lifetime = &mut request.spec.ca_config.node_cert_expiry;
+        *lifetime = lifetime
+            .filter(|lifetime| *lifetime > Nanos::ZERO)
             .or(self.certificate_life);
-        let life = life.unwrap_or(USUAL_LIFE);
-        let (authority, identity) = found(cluster, id, life).map_err(failed)?;
+        let lifetime = lifetime.unwrap_or(USUAL_LIFE);
+        let (authority, identity) =
+            create_ca_and_identity(cluster, id, lifetime).map_err(failed)?;
         let settings = place.settings(id, FIRST_RAFT_ID);
         let credentials =
             Credentials::new(identity.clone()).map_err(|error| failed(in_words(&error)))?;
@@ -102,7 +103,7 @@ impl Daemon {
                 Ok(id)
             }
             Err(error) => {
-                self.forget();
+                self.clear_failed_attempt();
                 Err(failed(error))
             }
         }
@@ -157,7 +158,11 @@ impl Daemon {
 }
 
 /// Creates a new cluster's CA and its first node's certificate.
-fn found(cluster: ClusterId, node: NodeId, life: Nanos) -> anyhow::Result<(Ca, NodeIdentity)> {
+fn create_ca_and_identity(
+    cluster: ClusterId,
+    node: NodeId,
+    lifetime: Nanos,
+) -> anyhow::Result<(Ca, NodeIdentity)> {
     let now = SystemTime::now();
     let cluster = cluster.to_string();
     let node = node.to_string();
@@ -169,7 +174,7 @@ fn found(cluster: ClusterId, node: NodeId, life: Nanos) -> anyhow::Result<(Ca, N
         &node,
         CertificateRole::Manager,
         &cluster,
-        life.to_std(),
+        lifetime.to_std(),
         now,
     )?;
     let identity = NodeIdentity::from_pem(&chain_pem, key, authority.root_pem())?;

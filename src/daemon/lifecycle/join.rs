@@ -51,7 +51,7 @@ impl Daemon {
             .map_err(|error| LifecycleError::Invalid(format!("--token: {error}")))?;
         let remote = remote(&request.remote_addrs)?;
         let addresses = addresses(&request.listen_addr, &request.advertise_addr)?;
-        if leads_here(&remote, &addresses).await {
+        if is_own_address(&remote, &addresses).await {
             return Err(LifecycleError::Invalid(format!(
                 "the address to join, {remote}, is this node's own: specify the address of a manager"
             )));
@@ -70,7 +70,7 @@ impl Daemon {
             }
             Err(error) => {
                 endpoint.close(STOP_DEADLINE).await;
-                self.forget();
+                self.clear_failed_attempt();
                 Err(error)
             }
         }
@@ -179,8 +179,8 @@ async fn rejoin(node: &Node, request: &JoinRequest) -> Result<NodeId, LifecycleE
         return Err(LifecycleError::AlreadyMember);
     }
     let remote = remote(&request.remote_addrs)?;
-    let back = certificate::renew_under_root(node, &identity, *token.digest(), &remote).await;
-    back.map(|()| node.id).map_err(|why| {
+    let renewed = certificate::renew_under_root(node, &identity, *token.digest(), &remote).await;
+    renewed.map(|()| node.id).map_err(|why| {
         LifecycleError::Denied(format!(
             "{} Rejoining through {remote} failed: {why}",
             LifecycleError::AlreadyMember
@@ -283,25 +283,25 @@ async fn request_admission(
 }
 
 /// Checks the clock skew. `there` is the time at which the manager signed this node's certificate.
-fn compare_clocks(here: Timestamp, there: Timestamp) -> anyhow::Result<()> {
+fn compare_clocks(here: Timestamp, remote_time: Timestamp) -> anyhow::Result<()> {
     let here = here.whole_seconds();
-    let there = there.whole_seconds();
-    let (length, word) = if here > there {
-        (here - there, "ahead of")
+    let remote_time = remote_time.whole_seconds();
+    let (length, word) = if here > remote_time {
+        (here - remote_time, "ahead of")
     } else {
-        (there - here, "behind")
+        (remote_time - here, "behind")
     };
     if length <= CLOCK_SKEW_MAX {
         return Ok(());
     }
     Err(anyhow!(
-        "this host's clock is {length} {word} the manager's (local: {here}, manager: {there}). Certificates and \
+        "this host's clock is {length} {word} the manager's (local: {here}, manager: {remote_time}). Certificates and \
          schedules depend on it: synchronize it, for example with chrony or systemd-timesyncd, and join again"
     ))
 }
 
 /// Returns whether the address to join resolves to this node itself.
-async fn leads_here(remote: &str, own: &Addresses) -> bool {
+async fn is_own_address(remote: &str, own: &Addresses) -> bool {
     let found = timeout(JOIN_DEADLINE, tokio::net::lookup_host(remote)).await;
     // Ignore a resolution error here, because the connection attempt reports it later.
     let Ok(Ok(mut found)) = found else {
@@ -355,8 +355,8 @@ mod tests {
 
     #[test]
     fn large_clock_skew_is_reported_with_both_times() {
-        let there: Timestamp = "2026-11-23T12:00:00Z".parse().unwrap();
-        let told = |seconds| compare_clocks(there + Nanos::from_secs(seconds), there);
+        let remote_time: Timestamp = "2026-11-23T12:00:00Z".parse().unwrap();
+        let told = |seconds| compare_clocks(remote_time + Nanos::from_secs(seconds), remote_time);
         for seconds in [0, 3_600, -3_600] {
             assert!(told(seconds).is_ok(), "{seconds}");
         }

@@ -98,7 +98,7 @@ async fn notify_managers(node: &Node) -> anyhow::Result<()> {
         .await
         {
             Ok(ControlResponse::Done) => {
-                while !group::is_out(node).await {
+                while !group::has_left_group(node).await {
                     if Instant::now() >= deadline {
                         bail!("this manager is still in the Raft group");
                     }

@@ -127,7 +127,7 @@ impl Daemon {
 
     /// Clears the state directory after a failed attempt, so that the next start does not resume
     /// it.
-    fn forget(&self) {
+    fn clear_failed_attempt(&self) {
         if let Err(error) = self.disk.clear_all() {
             tracing::error!(
                 error = format!("{error:#}"),

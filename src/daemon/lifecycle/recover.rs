@@ -53,8 +53,8 @@ impl Daemon {
         let previous = manager.raft_id();
         drop(manager);
         node.halt_manager().await;
-        let went_on = self.force_single_manager(&node, previous).await;
-        if let Err(why) = went_on {
+        let recovered = self.force_single_manager(&node, previous).await;
+        if let Err(why) = recovered {
             // Restart the manager on its old log, without a quorum, unless the new log has already
             // replaced it.
             let in_place = swarmr_raft::member_of(&self.disk.raft()).or(node.settings().raft_id);
@@ -192,7 +192,7 @@ pub(super) async fn has_quorum(node: &Node, manager: &Manager) -> bool {
     let answered = async {
         match raft.read_barrier_confirmed().await {
             Err(ReadError::NotLeader { .. }) => raft.read_barrier_anywhere().await,
-            answer => answer,
+            response => response,
         }
     };
     let (here, there) = tokio::join!(

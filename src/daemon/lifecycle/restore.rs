@@ -84,7 +84,7 @@ impl Daemon {
                 Ok(id)
             }
             Err(error) => {
-                self.forget();
+                self.clear_failed_attempt();
                 Err(failed(error))
             }
         }

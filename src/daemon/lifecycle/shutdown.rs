@@ -20,17 +20,17 @@ use crate::process::socket;
 
 /// Deadline for systemd's response. All services stop at once during a shutdown, so a small host
 /// can take seconds to respond.
-const SYSTEMD_WITHIN: Duration = Duration::from_secs(10);
+const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Deadline for the whole drain: the unit's stop timeout, minus the time that the daemon needs to
 /// exit.
-const LIMIT: Duration = Duration::from_secs(60);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between checks of the remaining tasks.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Deadline for one manager's response. It may have to find a leader first.
-const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Deadline for any manager to confirm the drain. Without a quorum, the tasks cannot be
 /// rescheduled.
-const AGREED_WITHIN: Duration = Duration::from_secs(5);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Daemon {
     /// Returns when the daemon may exit, which is immediately unless the host is shutting down. A
@@ -43,7 +43,7 @@ impl Daemon {
         }
         tracing::info!("the host is shutting down: draining this node first");
         tokio::select! {
-            left = timeout(LIMIT, clear(&node)) => match left {
+            left = timeout(DRAIN_TIMEOUT, clear(&node)) => match left {
                 Ok(Ok(())) => tracing::info!("node drained"),
                 Ok(Err(why)) => tracing::warn!(%why, "cannot drain this node; shutting down with tasks still running"),
                 Err(_) => tracing::warn!("timed out draining this node; shutting down with tasks still running"),
@@ -62,7 +62,7 @@ async fn is_host_shutting_down() -> bool {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    match timeout(SYSTEMD_WITHIN, asked).await {
+    match timeout(SYSTEMD_TIMEOUT, asked).await {
         Ok(Ok(output)) => has_job(&output.stdout),
         Ok(Err(error)) => {
             tracing::debug!(%error, "cannot query systemd");
@@ -85,7 +85,7 @@ fn has_job(stdout: &[u8]) -> bool {
 async fn clear(node: &Node) -> anyhow::Result<()> {
     transfer_leadership(node).await;
     loop {
-        let asked = timeout(AGREED_WITHIN, tasks_left(node)).await;
+        let asked = timeout(CONFIRM_TIMEOUT, tasks_left(node)).await;
         let left = asked.unwrap_or_else(|_| Err(anyhow!("the managers are not responding")))?;
         if left == 0 {
             return Ok(());
@@ -119,7 +119,7 @@ async fn tasks_left(node: &Node) -> anyhow::Result<u64> {
             manager.node,
             &manager.addr,
             &ControlRequest::ShutDown,
-            ANSWER_WITHIN,
+            RESPONSE_TIMEOUT,
         );
         match asked.await.map_err(Into::into).and_then(count) {
             Ok(left) => return Ok(left),
@@ -129,8 +129,8 @@ async fn tasks_left(node: &Node) -> anyhow::Result<u64> {
     Err(why)
 }
 
-fn count(answer: ControlResponse) -> anyhow::Result<u64> {
-    match answer {
+fn count(response: ControlResponse) -> anyhow::Result<u64> {
+    match response {
         ControlResponse::TasksLeft(left) => Ok(left),
         ControlResponse::Refused(why) | ControlResponse::Unknown(why) => Err(anyhow!(why)),
         other => Err(anyhow!("unexpected response from a manager: {other:?}")),
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_goes_down_while_there_is_a_job_for_it() {
+    fn host_shutdown_is_detected_from_systemd_jobs() {
         let rows = [("1234\n", true), ("", false), ("\n", false), ("0\n", false)];
         for (stdout, goes_down) in rows {
             assert_eq!(has_job(stdout.as_bytes()), goes_down, "{stdout:?}");

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// Interval between checks of whether a demoted manager has left the Raft group.
-const AGAIN: Duration = Duration::from_millis(200);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// This node's knowledge of its peers' roles: from its assignment and, on a manager, from the
 /// current state.
@@ -86,10 +86,10 @@ impl Admission {
     /// revocation.
     pub(crate) async fn follow(mut self, endpoint: Endpoint, stopping: CancellationToken) {
         let mut assignments = self.agent.assignments();
-        let mut looked_at = (None, None);
+        let mut last_seen = (None, None);
         let mut named = (BTreeSet::new(), Vec::new());
         let mut voters = BTreeMap::new();
-        let mut former_is_lost = false;
+        let mut previous_is_lost = false;
         loop {
             assignments.mark_unchanged();
             let cluster = self.states.borrow_and_update().cluster().cloned();
@@ -97,17 +97,17 @@ impl Admission {
             let mut differs = false;
             let mut ended = 0;
             // Most state changes affect neither the assignment nor the cluster object.
-            if !same(&sources.0, &looked_at.0) || !same(&sources.1, &looked_at.1) {
+            if !same(&sources.0, &last_seen.0) || !same(&sources.1, &last_seen.1) {
                 let trust = sources.0.as_ref().map(|it| it.trust.clone());
                 let trust = trust.unwrap_or_default();
-                if trust.former_is_lost && !former_is_lost {
+                if trust.former_is_lost && !previous_is_lost {
                     ended += endpoint.end_untrusted();
                 }
-                former_is_lost = trust.former_is_lost;
+                previous_is_lost = trust.former_is_lost;
                 let now = (self.revoked(), trust.managers);
                 differs = now != named;
                 named = now;
-                looked_at = sources;
+                last_seen = sources;
             }
             let now = self.voters();
             differs |= now != voters;
@@ -126,7 +126,7 @@ impl Admission {
                 () = stopping.cancelled() => return,
                 changed = assignments.changed() => if changed.is_err() { return },
                 changed = self.states.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(AGAIN), if is_one_leaving => {}
+                () = tokio::time::sleep(RECHECK_INTERVAL), if is_one_leaving => {}
             }
         }
     }

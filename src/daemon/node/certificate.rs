@@ -124,8 +124,8 @@ async fn request_renewal(
     let question = ControlRequest::Renew {
         csr_pem: csr_pem.to_owned(),
     };
-    let answer = ask(&node.pool, manager.node, &manager.addr, &question, DEADLINE);
-    match answer.await {
+    let response = ask(&node.pool, manager.node, &manager.addr, &question, DEADLINE);
+    match response.await {
         Ok(ControlResponse::Renewed {
             chain_pem,
             roots_pem,

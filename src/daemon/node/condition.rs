@@ -19,9 +19,9 @@ use super::Node;
 use super::disk_pressure::{CompactionCheck, RaftUsage};
 
 /// Interval between disk space checks.
-const EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of disk space checks per scan for key files.
-const KEYS_EVERY: u32 = 30;
+const CHECKS_PER_KEY_SCAN: u32 = 30;
 /// Larger files are not scanned for keys.
 const KEY_FILE_BYTES_MAX: u64 = 4 << 10;
 /// Maximum number of entries scanned per directory. A key is unlikely to be kept in a larger
@@ -51,18 +51,18 @@ struct Findings {
 
 /// Runs the checks until the node stops.
 pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
-    let mut looks = 0_u32;
+    let mut check_count = 0_u32;
     let mut usage = RaftUsage::default();
     let mut compaction = CompactionCheck::default();
-    while let Some(look) = node.upgrade().map(|node| HostCheck::at(&node, usage)) {
-        let with_keys = looks.is_multiple_of(KEYS_EVERY);
-        looks = looks.wrapping_add(1);
-        let looked = tokio::task::spawn_blocking(move || look.carry_out(with_keys));
-        let looked = tokio::select! {
+    while let Some(check) = node.upgrade().map(|node| HostCheck::at(&node, usage)) {
+        let with_keys = check_count.is_multiple_of(CHECKS_PER_KEY_SCAN);
+        check_count = check_count.wrapping_add(1);
+        let checked = tokio::task::spawn_blocking(move || check.run(with_keys));
+        let checked = tokio::select! {
             () = stopping.cancelled() => return,
-            looked = looked => looked,
+            checked = checked => checked,
         };
-        if let (Ok(found), Some(node)) = (looked, node.upgrade()) {
+        if let (Ok(found), Some(node)) = (checked, node.upgrade()) {
             usage = found.usage;
             let error = compaction.error(usage, Instant::now());
             node.agent
@@ -80,7 +80,7 @@ pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
         }
         tokio::select! {
             () = stopping.cancelled() => return,
-            () = tokio::time::sleep(EVERY) => {}
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
     }
 }
@@ -97,7 +97,7 @@ impl HostCheck {
     }
 
     /// Checks the disk space, and scans for key files if `with_keys` is set. Performs blocking I/O.
-    fn carry_out(self, with_keys: bool) -> Findings {
+    fn run(self, with_keys: bool) -> Findings {
         let mut found = Findings {
             exposed_keys: if with_keys {
                 exposed_keys(&self.root)
@@ -136,13 +136,13 @@ fn check_disk_space(log: &Path, before: Option<Shortage>) -> Option<Shortage> {
     } else {
         disk.blocks_available()
     };
-    let room = DiskSpace {
+    let space = DiskSpace {
         bytes: blocks.saturating_mul(disk.fragment_size()),
         files: (disk.files() > 0).then(|| disk.files_free()),
     };
     let snapshot_bytes = newest_bytes(&log.join("snapshots")).unwrap_or(0);
     let path = log.display().to_string();
-    Shortage::find(&path, room, snapshot_bytes, SEGMENT_BYTES, before.as_ref())
+    Shortage::find(&path, space, snapshot_bytes, SEGMENT_BYTES, before.as_ref())
 }
 
 /// Returns the size of the newest file in a directory.
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_found_beside_the_data_and_nothing_else_is_taken_for_one() {
+    fn key_scan_finds_only_key_files_next_to_the_data() {
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path().join("state");
         fs::create_dir_all(root.join("node")).unwrap();
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_is_not_there_changes_nothing() {
+    fn missing_directory_keeps_the_previous_shortage() {
         let short = Shortage {
             path: "/log".to_owned(),
             of: Scarce::Bytes,

@@ -28,8 +28,8 @@ use crate::peers::engines;
 
 /// Maximum concurrent calls per connection, and maximum request size. Managers get more, because
 /// they forward many clients' proposals.
-const OF_MANAGER: (usize, usize) = (256, 8 << 20);
-const OF_WORKER: (usize, usize) = (16, 64 << 10);
+const MANAGER_CALL_LIMITS: (usize, usize) = (256, 8 << 20);
+const WORKER_CALL_LIMITS: (usize, usize) = (16, 64 << 10);
 /// A worker may make 1,000 calls at once, and then 200 per second. Some calls cost a signature or
 /// a log entry.
 const WORKER_CALL_COST: Duration = Duration::from_millis(5);
@@ -159,8 +159,8 @@ impl Node {
             let peer = connection.peer().identity.as_ref();
             let worker = peer.filter(|peer| peer.role != CertificateRole::Manager);
             let (at_once, bytes_max) = match (peer, worker) {
-                (Some(_), None) => OF_MANAGER,
-                _ => OF_WORKER,
+                (Some(_), None) => MANAGER_CALL_LIMITS,
+                _ => WORKER_CALL_LIMITS,
             };
             let worker = worker.and_then(|peer| peer.node_id.parse::<NodeId>().ok());
             Box::pin(async move {
@@ -198,10 +198,10 @@ impl Node {
     /// are exempt.
     fn has_wrong_key(&self, peer: &Peer, request: &[u8]) -> bool {
         let state = self.states.borrow().clone();
-        let asks_for = || codec::decode::<ControlRequest>(request).ok();
+        let decode_request = || codec::decode::<ControlRequest>(request).ok();
         is_impostor(&state, peer)
             && !matches!(
-                asks_for(),
+                decode_request(),
                 Some(
                     ControlRequest::Ping
                         | ControlRequest::Start
@@ -251,7 +251,7 @@ impl Node {
             }
             (_, ControlRequest::RemoveImage { image }) => {
                 let removed = self.agent.remove_image(&image).await;
-                done(removed)
+                to_response(removed)
             }
             (_, ControlRequest::PruneImages { dry_run }) => respond(
                 self.agent.prune_images(dry_run).await,
@@ -270,22 +270,24 @@ impl Node {
             }
             (_, ControlRequest::RemoveVolume { name }) => {
                 let removed = self.agent.remove_volume(&name).await;
-                done(removed)
+                to_response(removed)
             }
             (_, ControlRequest::VolumeDeletion(request)) => {
                 let handled = self.agent.volume_service().handle_deletion(request).await;
-                done(handled)
+                to_response(handled)
             }
             (_, ControlRequest::Missing { paths }) => {
                 ControlResponse::Missing(self.agent.missing_paths(paths).await)
             }
-            (_, ControlRequest::PrepareLevel { level }) => done(self.prepare_level(level).await),
+            (_, ControlRequest::PrepareLevel { level }) => {
+                to_response(self.prepare_level(level).await)
+            }
             // This node was demoted, so its manager is about to stop and delete its log. It must
             // not be added to the Raft group again.
             (Some(_), ControlRequest::PrepareMember { .. }) if self.role() == Role::Worker => {
                 ControlResponse::Refused("this node is being demoted".to_owned())
             }
-            (manager, ControlRequest::Superseded { term, managers }) => done(
+            (manager, ControlRequest::Superseded { term, managers }) => to_response(
                 self.supersede(manager.as_deref(), from, term, managers)
                     .await,
             ),
@@ -302,7 +304,7 @@ impl Node {
                     Ok(manager) if manager.raft_id() != raft_id => ControlResponse::Prepared {
                         raft_id: manager.raft_id(),
                     },
-                    started => done(started.map(drop)),
+                    started => to_response(started.map(drop)),
                 }
             }
             (None, _) => ControlResponse::Refused("this node is not a manager".to_owned()),
@@ -319,7 +321,7 @@ fn access(protocol: &str) -> Access {
     }
 }
 
-fn done(result: Result<(), impl Display>) -> ControlResponse {
+fn to_response(result: Result<(), impl Display>) -> ControlResponse {
     match result {
         Ok(()) => ControlResponse::Done,
         Err(error) => ControlResponse::Refused(format!("{error:#}")),

@@ -11,11 +11,11 @@ use super::Node;
 
 /// Interval between queries.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
+const RESPONSE_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Returns whether the leader confirms that this node has left the group, or the node is not a
 /// manager.
-pub(crate) async fn is_out(node: &Node) -> bool {
+pub(crate) async fn has_left_group(node: &Node) -> bool {
     match node.manager() {
         Some(manager) => is_member(node, manager.raft_id()).await == Some(false),
         None => true,
@@ -30,14 +30,14 @@ pub(crate) async fn is_member(node: &Node, raft_id: u64) -> Option<bool> {
         if other.node == node.id {
             continue;
         }
-        let answer = ask(
+        let response = ask(
             &node.pool,
             other.node,
             &other.addr,
             &question,
-            ANSWER_DEADLINE,
+            RESPONSE_DEADLINE,
         );
-        if let Ok(ControlResponse::Member(member)) = answer.await {
+        if let Ok(ControlResponse::Member(member)) = response.await {
             return Some(member);
         }
     }

@@ -24,9 +24,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::Node;
 
-const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
+const RESPONSES_TIMEOUT: Duration = Duration::from_secs(3);
 /// Deadline for the probed node to respond. Connecting and asking take three round trips.
-const FOUND_WITHIN: Duration = Duration::from_millis(1_500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Initial retry delay, doubled after each attempt.
 const RETRY: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
@@ -53,7 +53,7 @@ pub(crate) async fn follow(
         }
         let found = tokio::select! {
             () = stopping.cancelled() => return,
-            found = node.is_found() => found,
+            found = node.query_managers() => found,
         };
         match found {
             Some(Found::You) => {
@@ -86,7 +86,7 @@ pub(crate) async fn follow(
 
 impl Node {
     /// Returns the first conclusive result from another manager, or `None` if none responds.
-    async fn is_found(&self) -> Option<Found> {
+    async fn query_managers(&self) -> Option<Found> {
         let mut others = self.known_managers();
         others.retain(|manager| manager.node != self.id);
         // Managers of older releases do not support the check.
@@ -98,11 +98,11 @@ impl Node {
         };
         let asked = others
             .iter()
-            .map(|it| ask(&self.pool, it.node, &it.addr, &question, ANSWERS_WITHIN));
-        let mut answers: FuturesUnordered<_> = asked.collect();
+            .map(|it| ask(&self.pool, it.node, &it.addr, &question, RESPONSES_TIMEOUT));
+        let mut responses: FuturesUnordered<_> = asked.collect();
         let mut message = None;
-        while let Some(answer) = answers.next().await {
-            match answer {
+        while let Some(response) = responses.next().await {
+            match response {
                 Ok(ControlResponse::Found(Found::Nobody)) => message = Some(Found::Nobody),
                 Ok(ControlResponse::Found(found)) => return Some(found),
                 Ok(other) => tracing::debug!(?other, "identity check failed"),
@@ -124,7 +124,7 @@ impl Node {
         let Some(addr) = known.or_else(told) else {
             return Found::Nobody;
         };
-        match start_of(&self.endpoint, node, &addr, FOUND_WITHIN).await {
+        match start_of(&self.endpoint, node, &addr, PROBE_TIMEOUT).await {
             Some(found) if found == start => Found::You,
             Some(_) => Found::Another { addr },
             None => Found::Nobody,

@@ -10,7 +10,7 @@ use swarmr_state::objects::level::NotUnderstood;
 use swarmr_state::{ClusterVersion, State};
 
 use super::Node;
-use crate::peers::loads::Meters;
+use crate::peers::loads::UsageClient;
 use crate::storage::keyring;
 
 /// The Raft leader lease to use until all managers run a release later than the first. A leader of
@@ -21,7 +21,7 @@ const FIRST_LEASE: Duration = Duration::from_millis(200);
 impl Node {
     /// Starts the manager with this Raft ID. Does nothing if one is already running.
     pub(crate) async fn start_manager(&self, raft_id: u64) -> anyhow::Result<Arc<Manager>> {
-        let _one_at_a_time = self.changing.lock().await;
+        let _one_at_a_time = self.manager_lock.lock().await;
         match self.manager() {
             Some(manager) => Ok(manager),
             None => self.launch_manager(raft_id).await,
@@ -31,7 +31,7 @@ impl Node {
     /// Replaces a manager that has stopped after a fatal error. Until that succeeds, the failed one stays
     /// in place, and answers requests with its error.
     pub(super) async fn restart_failed_manager(&self) -> anyhow::Result<()> {
-        let _one_at_a_time = self.changing.lock().await;
+        let _one_at_a_time = self.manager_lock.lock().await;
         let manager = self.manager();
         if let Some(failed) = manager.filter(|it| it.store().status().failed.is_some()) {
             failed.stop().await;
@@ -47,9 +47,9 @@ impl Node {
             // A failed attempt may have left a log with another ID.
             self.disk.clear_raft()?;
         }
-        self.disk.settle_raft(raft_id)?;
+        self.disk.commit_or_discard_next_raft(raft_id)?;
         let sealing = self.disk.keyring().sealing()?;
-        let loads = Meters {
+        let loads = UsageClient {
             agent: self.agent.clone(),
             pool: self.pool.clone(),
         };
@@ -95,11 +95,11 @@ impl Node {
                 // A restarted manager replays its log, so ignore states older than the one already
                 // published.
                 states.send_if_modified(|known| {
-                    let is_news = state.index() >= known.index();
-                    if is_news {
+                    let is_current = state.index() >= known.index();
+                    if is_current {
                         *known = state;
                     }
-                    is_news
+                    is_current
                 });
                 tokio::select! {
                     () = stopping.cancelled() => return,
@@ -130,7 +130,7 @@ impl Node {
     }
 
     async fn upgrade_disk(&self, level: ClusterVersion) -> anyhow::Result<()> {
-        let _one_at_a_time = self.changing.lock().await;
+        let _one_at_a_time = self.manager_lock.lock().await;
         self.disk.raise_level(level)?;
         let raft_id = self.settings().raft_id;
         let is_whole = raft_id.is_none() || self.manager().is_some();
@@ -151,7 +151,7 @@ impl Node {
 
     /// Stops the manager and deletes its log.
     pub(crate) async fn stop_manager(&self) -> anyhow::Result<()> {
-        let _one_at_a_time = self.changing.lock().await;
+        let _one_at_a_time = self.manager_lock.lock().await;
         if !self.end_manager().await {
             return Ok(());
         }
@@ -163,7 +163,7 @@ impl Node {
     /// Stops a manager whose Raft group was replaced by a recovery. Its log is archived instead of
     /// deleted, because it may hold entries that the new group lacks.
     pub(crate) async fn retire_manager(&self) -> anyhow::Result<()> {
-        let _one_at_a_time = self.changing.lock().await;
+        let _one_at_a_time = self.manager_lock.lock().await;
         if !self.end_manager().await {
             return Ok(());
         }
@@ -175,7 +175,7 @@ impl Node {
 
     /// Stops the manager and leaves its files in place.
     pub(crate) async fn halt_manager(&self) {
-        let _one_at_a_time = self.changing.lock().await;
+        let _one_at_a_time = self.manager_lock.lock().await;
         self.end_manager().await;
     }
 

@@ -50,7 +50,7 @@ use crate::storage::{audit_log, keyring};
 const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How long the agent of the only manager delays its first session at most.
-const FIRST_SESSION_WITHIN: Duration = Duration::from_millis(200);
+const FIRST_SESSION_DELAY_MAX: Duration = Duration::from_millis(200);
 
 /// The inputs for starting a node.
 pub(crate) struct NodeParts<'a> {
@@ -90,7 +90,7 @@ pub(crate) struct Node {
     pub(crate) tracker: TaskTracker,
     pub(crate) stopping: CancellationToken,
     /// Serializes starting and stopping the manager.
-    changing: tokio::sync::Mutex<()>,
+    manager_lock: tokio::sync::Mutex<()>,
 }
 
 impl std::fmt::Debug for Node {
@@ -148,7 +148,7 @@ impl Node {
             original: original.clone(),
             tracker,
             stopping,
-            changing: tokio::sync::Mutex::new(()),
+            manager_lock: tokio::sync::Mutex::new(()),
         });
         certificate::report(&node, "");
         if let Some(raft_id) = settings.raft_id
@@ -171,13 +171,13 @@ impl Node {
             pool.clone(),
             node.stopping.clone(),
         ));
-        node.tracker.spawn_critical(keyring::keep_following(
+        node.tracker.spawn_critical(keyring::follow_autolock(
             disk.clone(),
             node.states.subscribe(),
             node.reporter("applying the autolock setting"),
             node.stopping.clone(),
         ));
-        node.tracker.spawn_critical(audit_log::keep_writing(
+        node.tracker.spawn_critical(audit_log::run_writer(
             disk.audit(),
             node.states.subscribe(),
             node.reporter("writing the audit log"),
@@ -318,7 +318,7 @@ impl Node {
     async fn end(&self, deadline: Duration, close_deadline: Duration) {
         {
             // Wait for a manager that is starting, so that it is stopped too.
-            let _one_at_a_time = tokio::time::timeout(deadline, self.changing.lock()).await;
+            let _one_at_a_time = tokio::time::timeout(deadline, self.manager_lock.lock()).await;
             // The leadership transfer can take a while, so the session and gossip keep running
             // meanwhile.
             if let Some(manager) = self.manager.send_replace(None) {
@@ -351,7 +351,7 @@ async fn until_session_can_open(manager: Arc<Manager>, agent: &Agent) {
         manager.until_leading().await;
         drop(engine.wait_for(|it| it.up || !it.reason.is_empty()).await);
     };
-    drop(tokio::time::timeout(FIRST_SESSION_WITHIN, ready).await);
+    drop(tokio::time::timeout(FIRST_SESSION_DELAY_MAX, ready).await);
 }
 
 /// Returns 128 random bits.

@@ -16,7 +16,7 @@ use super::{Node, certificate, group};
 
 const ACTIVITY: &str = "applying its role and the cluster's format level";
 /// Maximum interval between checks of the certificate's age, because the clock may be changed.
-const EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Initial retry delay, doubled after each failure.
 const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);
@@ -39,10 +39,10 @@ pub(crate) async fn follow(
             None => return,
             Some(node) => {
                 let known = managers.borrow_and_update().clone();
-                let wanted = assigned.borrow_and_update().clone();
+                let desired = assigned.borrow_and_update().clone();
                 let settled = tokio::select! {
                     () = stopping.cancelled() => return,
-                    settled = settle(&node, &known, wanted.as_deref(), &assigned) => settled,
+                    settled = settle(&node, &known, desired.as_deref(), &assigned) => settled,
                 };
                 match settled {
                     Ok(wait) => {
@@ -59,7 +59,7 @@ pub(crate) async fn follow(
                         failures += 1;
                         if failures >= REPORT_AFTER {
                             // A certificate that is due has its own alert.
-                            if certificate_is_due(&node, wanted.as_deref()) {
+                            if certificate_is_due(&node, desired.as_deref()) {
                                 certificate::report(&node, &error)
                             } else {
                                 node.agent.record_attempt(ACTIVITY, Some(&error))
@@ -83,23 +83,23 @@ pub(crate) async fn follow(
 async fn settle(
     node: &Arc<Node>,
     managers: &[ManagerAddr],
-    wanted: Option<&Assignment>,
+    desired: Option<&Assignment>,
     assigned: &watch::Receiver<Option<Arc<Assignment>>>,
 ) -> anyhow::Result<Duration> {
     if !managers.is_empty() {
         node.update_settings(|settings| settings.managers = managers.to_vec())?;
     }
-    let level = wanted.map_or(ClusterVersion::FIRST, |wanted| wanted.level);
+    let level = desired.map_or(ClusterVersion::FIRST, |desired| desired.level);
     // Managers of a later release may report a cluster version that this node does not support.
     let level = level.min(ClusterVersion::NEWEST);
     if level > node.disk.level() {
         node.prepare_level(level).await?;
     }
     let Some(identity) = node.identity() else {
-        return Ok(EVERY);
+        return Ok(CHECK_INTERVAL);
     };
-    let role_differs = wanted.is_some_and(|wanted| wanted.role != node.role());
-    if role_differs || certificate_is_due(node, wanted) {
+    let role_differs = desired.is_some_and(|desired| desired.role != node.role());
+    if role_differs || certificate_is_due(node, desired) {
         certificate::renew(node, &identity, managers).await?;
     }
     if node.role() == Role::Worker && node.manager().is_some() {
@@ -107,15 +107,15 @@ async fn settle(
     }
     let next = node.identity().map(|identity| identity.renew_at());
     let left = next.and_then(|next| next.duration_since(SystemTime::now()).ok());
-    Ok(left.unwrap_or_default().clamp(RETRY, EVERY))
+    Ok(left.unwrap_or_default().clamp(RETRY, CHECK_INTERVAL))
 }
 
-fn certificate_is_due(node: &Node, wanted: Option<&Assignment>) -> bool {
-    let since = wanted.map_or(0, |wanted| wanted.trust.since);
+fn certificate_is_due(node: &Node, desired: Option<&Assignment>) -> bool {
+    let since = desired.map_or(0, |desired| desired.trust.since);
     // A manager's first certificate lacks the log index at which the managers confirmed its role,
     // so peers that have not learned of that role yet would refuse it. Renew it to add the index,
     // unless the managers may run an older release, which never includes one.
-    let are_told = wanted.is_some_and(|wanted| wanted.level >= ClusterVersion::SECOND);
+    let are_told = desired.is_some_and(|desired| desired.level >= ClusterVersion::SECOND);
     let identity = node.identity();
     identity.is_some_and(|identity| {
         let tells = identity.as_of().is_some() || node.role() == Role::Worker;
@@ -129,9 +129,9 @@ async fn step_down(
     assigned: &watch::Receiver<Option<Arc<Assignment>>>,
 ) -> anyhow::Result<()> {
     let give_up = Instant::now() + LEAVE_GROUP;
-    while !group::is_out(node).await {
-        let wanted = assigned.borrow().as_ref().map(|assignment| assignment.role);
-        if wanted == Some(Role::Manager) {
+    while !group::has_left_group(node).await {
+        let desired = assigned.borrow().as_ref().map(|assignment| assignment.role);
+        if desired == Some(Role::Manager) {
             // The node was promoted again before it left the group. Its manager keeps running, and
             // it gets a new certificate.
             return Ok(());

@@ -21,7 +21,7 @@ impl Node {
     ) -> anyhow::Result<()> {
         if let Some(manager) = manager {
             let ours = manager.store().status().term;
-            if !is_later_era(term, ours) {
+            if !is_later_epoch(term, ours) {
                 bail!("this manager is in term {ours}: term {term} is not from a later recovery");
             }
             tracing::warn!(
@@ -45,7 +45,7 @@ impl Node {
 }
 
 /// Returns whether `term` is in a later recovery epoch. Elections alone never change the epoch.
-const fn is_later_era(term: u64, than: u64) -> bool {
+const fn is_later_epoch(term: u64, than: u64) -> bool {
     term / swarmr_raft::ERA > than / swarmr_raft::ERA
 }
 
@@ -56,11 +56,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_later_term_is_no_later_era() {
-        assert!(!is_later_era(9_000, 3));
-        assert!(!is_later_era(ERA + 5, ERA));
-        assert!(!is_later_era(3, ERA));
-        assert!(is_later_era(ERA, 9_000));
-        assert!(is_later_era(2 * ERA, ERA + 9_000));
+    fn later_term_is_not_a_later_recovery_epoch() {
+        assert!(!is_later_epoch(9_000, 3));
+        assert!(!is_later_epoch(ERA + 5, ERA));
+        assert!(!is_later_epoch(3, ERA));
+        assert!(is_later_epoch(ERA, 9_000));
+        assert!(is_later_epoch(2 * ERA, ERA + 9_000));
     }
 }

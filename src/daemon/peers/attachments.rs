@@ -18,9 +18,9 @@ use swarmr_state::{Rejected, Reply};
 use tokio::sync::watch;
 
 /// A manager that cannot be reached in this time is skipped.
-const CONNECT_WITHIN: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Deadline for a manager's response. It is long enough for a leader election.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends requests to the local manager, or else to the first manager that responds.
 #[derive(Debug, Clone)]
@@ -42,11 +42,11 @@ impl ManagerClient {
         let managers = self.managers.borrow().clone();
         let mut result = Err(unavailable("no manager is known"));
         for ManagerAddr { node, addr } in managers {
-            let answer = async {
-                connect(&self.pool, node, &addr, CONNECT_WITHIN).await?;
-                ask(&self.pool, node, &addr, &request, ANSWER_WITHIN).await
+            let response = async {
+                connect(&self.pool, node, &addr, CONNECT_TIMEOUT).await?;
+                ask(&self.pool, node, &addr, &request, RESPONSE_TIMEOUT).await
             };
-            result = Box::pin(answer)
+            result = Box::pin(response)
                 .await
                 .map_err(unavailable)
                 .and_then(outcome);
@@ -90,8 +90,8 @@ impl StandaloneControl for Attachments {
     }
 }
 
-fn outcome(answer: ControlResponse) -> Result<(), AttachError> {
-    match answer {
+fn outcome(response: ControlResponse) -> Result<(), AttachError> {
+    match response {
         ControlResponse::Proposed { reply, .. } => match reply {
             Reply::Rejected(Rejected::NotFound { .. }) => Err(AttachError::NoSuchNetwork),
             Reply::Rejected(rejected) => Err(AttachError::Rejected(rejected)),

@@ -28,13 +28,13 @@ impl UsageSource for AgentUsage {
 
 /// Fetches the resource usage of any node.
 #[derive(Debug)]
-pub(crate) struct Meters {
+pub(crate) struct UsageClient {
     pub(crate) agent: Arc<Agent>,
     pub(crate) pool: Pool,
 }
 
 #[async_trait]
-impl LoadSource for Meters {
+impl LoadSource for UsageClient {
     async fn load(&self, node: NodeId, addr: &str) -> Result<NodeLoad, String> {
         if node == self.agent.node() {
             return Ok(self.agent.load());

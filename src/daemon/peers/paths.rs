@@ -15,10 +15,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Number of nodes measured concurrently, and in total. Nodes that share a network come first.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 const NODES_MAX: usize = 256;
 /// Time until the next measurement, after a success and after a failure.
-const AGAIN: Duration = Duration::from_secs(10 * 60);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(10 * 60);
 const RETRY: Duration = Duration::from_secs(30);
 const DIAL_DEADLINE: Duration = Duration::from_secs(2);
 /// The MTU of nearly all paths, in bytes.
@@ -39,14 +39,18 @@ pub(crate) async fn follow(agent: Arc<Agent>, pool: Pool, stopping: Cancellation
         let open: Vec<NodeId> = others.iter().copied().filter(is_due).collect();
         let mut measured = stream::iter(open)
             .map(|node| measure(&pool, node))
-            .buffer_unordered(AT_ONCE);
+            .buffer_unordered(CONCURRENCY);
         loop {
             let next = tokio::select! {
                 () = stopping.cancelled() => return,
                 next = measured.next() => next,
             };
             let Some((node, path)) = next else { break };
-            let pause = if path.is_some() { AGAIN } else { RETRY };
+            let pause = if path.is_some() {
+                MEASURE_INTERVAL
+            } else {
+                RETRY
+            };
             due.insert(node, Instant::now() + pause);
             if let Some(path) = path {
                 if path < DEFAULT_MTU && paths.get(&node) != Some(&path) {
@@ -60,7 +64,7 @@ pub(crate) async fn follow(agent: Arc<Agent>, pool: Pool, stopping: Cancellation
         tokio::select! {
             () = stopping.cancelled() => return,
             changed = assignments.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep_until(next.unwrap_or(now + AGAIN)) => {}
+            () = tokio::time::sleep_until(next.unwrap_or(now + MEASURE_INTERVAL)) => {}
         }
     }
 }

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stuck_or_closed_output_blocks_nobody() {
+    fn stuck_or_closed_output_does_not_block_logging() {
         let (mut reader, writer) = io::pipe().unwrap();
         let (queue, _flush) = LogQueue::start(writer).unwrap();
         (&queue).write_all(b"first\n").unwrap();

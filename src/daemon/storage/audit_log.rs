@@ -28,7 +28,7 @@ const RETRY: Duration = Duration::from_secs(10);
 
 /// Appends new records from the state until the node stops. `report` receives the error of each
 /// attempt, or `None`.
-pub(crate) async fn keep_writing(
+pub(crate) async fn run_writer(
     folder: PathBuf,
     mut states: watch::Receiver<Arc<State>>,
     report: impl Fn(Option<&str>),
@@ -116,8 +116,8 @@ fn write(folder: &Path, last: Option<u64>, trail: &AuditLog) -> anyhow::Result<u
     let Some(first) = first else {
         return Ok(last);
     };
-    let has_room = |path: &PathBuf| fs::metadata(path).is_ok_and(|it| it.len() < FILE_BYTES);
-    if !files.last().is_some_and(has_room) {
+    let has_space = |path: &PathBuf| fs::metadata(path).is_ok_and(|it| it.len() < FILE_BYTES);
+    if !files.last().is_some_and(has_space) {
         files.push(folder.join(format!("{first:020}")));
     }
     let mut file = OpenOptions::new()
@@ -127,8 +127,8 @@ fn write(folder: &Path, last: Option<u64>, trail: &AuditLog) -> anyhow::Result<u
         .open(files.last().with_context(what)?)
         .with_context(what)?;
     file.write_all(lines.as_bytes()).with_context(what)?;
-    let spare = files.len().saturating_sub(FILES_MAX);
-    for oldest in &files[..spare] {
+    let excess = files.len().saturating_sub(FILES_MAX);
+    for oldest in &files[..excess] {
         fs::remove_file(oldest).with_context(what)?;
     }
     Ok(newest)

@@ -8,7 +8,7 @@ use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::validate::{template_warnings, validate_config, validate_secret};
 use swarmr_spec::{ConfigSpec, SecretSpec};
 
-use super::{refuse_own_object, unknown_field};
+use super::{refuse_swarmr_extension, unknown_field};
 use crate::http::lenient::{decode, is_trivial, parse, shape};
 
 /// Decodes and validates a new config. Also returns warnings about probable mistakes.
@@ -50,9 +50,9 @@ fn unknown_fields(sent: &Value) -> Vec<String> {
 }
 
 fn warnings(templating: Option<&Templating>, data: &[u8], unknown: &[String]) -> Vec<String> {
-    let mistakes = template_warnings(templating, data);
-    let mistakes = mistakes.iter().map(ToString::to_string);
-    mistakes
+    let template_problems = template_warnings(templating, data);
+    let template_problems = template_problems.iter().map(ToString::to_string);
+    template_problems
         .chain(unknown.iter().map(|path| unknown_field(path)))
         .collect()
 }
@@ -76,7 +76,7 @@ fn parse_file(body: &[u8]) -> Result<Value, ApiError> {
 }
 
 fn read_config(value: Value) -> Result<ConfigSpec, ApiError> {
-    refuse_own_object(&value)?;
+    refuse_swarmr_extension(&value)?;
     decode(value)
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn secret_update(body: &[u8], previous: &SecretSpec) -> Result<Secret
 fn read_secret(mut value: Value) -> Result<SecretSpec, ApiError> {
     let data = value.as_object_mut().and_then(|spec| spec.remove("Data"));
     let data = payload(data.as_ref())?;
-    refuse_own_object(&value)?;
+    refuse_swarmr_extension(&value)?;
     if value.get("Driver").is_some_and(|it| !is_trivial(it)) {
         return Err(ApiError::not_built("secret drivers (Driver)"));
     }
@@ -122,13 +122,14 @@ fn read_secret(mut value: Value) -> Result<SecretSpec, ApiError> {
 }
 
 fn payload(data: Option<&Value>) -> Result<SecretPayload, ApiError> {
-    let wrong = || ApiError::bad_request("invalid request: Data: expected a base64-encoded string");
+    let invalid =
+        || ApiError::bad_request("invalid request: Data: expected a base64-encoded string");
     let Some(data) = data else {
         return Ok(SecretPayload::default());
     };
-    let text = data.as_str().ok_or_else(wrong)?;
+    let text = data.as_str().ok_or_else(invalid)?;
     let bytes = base64::engine::general_purpose::STANDARD
         .decode(text)
         .or_else(|_| base64::engine::general_purpose::URL_SAFE.decode(text));
-    bytes.map(SecretPayload::new).map_err(|_| wrong())
+    bytes.map(SecretPayload::new).map_err(|_| invalid())
 }

@@ -30,7 +30,7 @@ pub(crate) use webhook::webhook;
 /// otherwise demote or activate the node.
 pub(crate) fn node(body: &[u8]) -> Result<NodeSpec, ApiError> {
     let mut value = parse(body)?;
-    refuse_own_object(&value)?;
+    refuse_swarmr_extension(&value)?;
     let mut problems = Vec::new();
     for (field, words) in [
         ("Role", ["worker", "manager"].as_slice()),
@@ -78,7 +78,7 @@ fn unknown_field(path: &str) -> String {
 }
 
 /// Rejects a `Swarmr` object in a spec that has no swarmr extensions.
-fn refuse_own_object(value: &Value) -> Result<(), ApiError> {
+fn refuse_swarmr_extension(value: &Value) -> Result<(), ApiError> {
     match value.get("Swarmr") {
         Some(own) if !is_trivial(own) => {
             let names: Vec<&str> = own

@@ -20,7 +20,7 @@ pub(crate) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiError> {
             "IPv4 cannot be disabled on an overlay network: remove --ipv4=false",
         ));
     }
-    refuse_unbuilt_network(&create)?;
+    refuse_unsupported_network(&create)?;
     let mut options = create.options;
     // Encryption is on by default. Store the option explicitly, so that listings show it for every
     // network.
@@ -95,7 +95,7 @@ pub(crate) fn local_network(create: NetworkCreate) -> Result<LocalNetworkSpec, A
     Ok(spec)
 }
 
-fn refuse_unbuilt_network(create: &NetworkCreate) -> Result<(), ApiError> {
+fn refuse_unsupported_network(create: &NetworkCreate) -> Result<(), ApiError> {
     let ipam = create.ipam.as_ref();
     let auxiliary = ipam.is_some_and(|ipam| {
         ipam.config

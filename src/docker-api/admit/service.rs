@@ -24,7 +24,7 @@ pub(crate) fn service(
     stored: Option<&ServiceSpec>,
 ) -> Result<AdmittedService, ApiError> {
     let mut unknown = shape::SERVICE.conform(&mut sent)?;
-    refuse_unbuilt_service(&sent)?;
+    refuse_unsupported_service(&sent)?;
     let mut problems = read_mode(&mut sent);
     let decoded: ServiceSpec = decode(sent.clone())?;
     let mut spec = decoded.clone();
@@ -48,7 +48,7 @@ pub(crate) fn service(
 /// Decodes and normalizes a service spec without validating it.
 pub(crate) fn decode_service(mut value: Value) -> Result<ServiceSpec, ApiError> {
     shape::SERVICE.conform(&mut value)?;
-    refuse_unbuilt_service(&value)?;
+    refuse_unsupported_service(&value)?;
     read_mode(&mut value);
     let mut spec = decode(value)?;
     normalise(&mut spec);
@@ -126,7 +126,7 @@ fn is_set(value: &Value, pointer: &str) -> bool {
     value.pointer(pointer).is_some_and(|it| !is_trivial(it))
 }
 
-fn refuse_unbuilt_container(container: &Value) -> Result<(), ApiError> {
+fn refuse_unsupported_container(container: &Value) -> Result<(), ApiError> {
     if is_set(container, "/Privileges/CredentialSpec") {
         return Err(ApiError::not_built(
             "credential specs, which are for Windows (Privileges.CredentialSpec)",
@@ -139,7 +139,7 @@ fn refuse_unbuilt_container(container: &Value) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn refuse_unbuilt_service(value: &Value) -> Result<(), ApiError> {
+fn refuse_unsupported_service(value: &Value) -> Result<(), ApiError> {
     for (pointer, name) in [
         ("/TaskTemplate/PluginSpec", "plugin services (PluginSpec)"),
         (
@@ -152,7 +152,7 @@ fn refuse_unbuilt_service(value: &Value) -> Result<(), ApiError> {
         }
     }
     for holder in std::iter::once(&value["TaskTemplate"]).chain(other_containers(value)) {
-        refuse_unbuilt_container(&holder["ContainerSpec"])?;
+        refuse_unsupported_container(&holder["ContainerSpec"])?;
     }
     match value
         .pointer("/TaskTemplate/Runtime")

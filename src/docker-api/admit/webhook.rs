@@ -18,7 +18,7 @@ use crate::http::lenient::{decode, parse};
 /// Prefix of signing secrets.
 const SECRET_PREFIX: &str = "whsec_";
 /// Event type that a webhook receives by default.
-const USUAL_EVENTS: &str = "alert";
+const DEFAULT_EVENTS: &str = "alert";
 
 /// Parses and validates a new webhook, and returns its name and settings.
 pub(crate) fn webhook(body: &[u8]) -> Result<(String, WebhookSpec), ApiError> {
@@ -54,7 +54,7 @@ pub(crate) fn webhook(body: &[u8]) -> Result<(String, WebhookSpec), ApiError> {
     }
     let mut events = req.events;
     if events.is_empty() {
-        events.push(USUAL_EVENTS.to_owned());
+        events.push(DEFAULT_EVENTS.to_owned());
     }
     events.sort();
     events.dedup();
@@ -83,18 +83,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_webhook_has_a_name_an_address_and_perhaps_a_secret() {
+    fn webhook_requires_name_and_url_and_secret_is_optional() {
         let read = |body: &str| webhook(body.as_bytes());
         let secret = format!("whsec_{}", STANDARD.encode([7; 24]));
-        let (name, want) = read(&format!(
+        let (name, spec) = read(&format!(
             r#"{{"Name":"ops","URL":"https://a.example/x","Secret":"{secret}","Events":["service","node","service"]}}"#
         ))
         .unwrap();
-        assert_eq!((&*name, &*want.url), ("ops", "https://a.example/x"));
-        assert_eq!(want.events, ["node", "service"]);
-        assert_eq!(want.secret.unwrap().expose()[..], [7; 24]);
-        let (_, want) = read(r#"{"Name":"ops","URL":"http://a.example"}"#).unwrap();
-        assert_eq!((want.events, want.secret), (vec!["alert".to_owned()], None));
+        assert_eq!((&*name, &*spec.url), ("ops", "https://a.example/x"));
+        assert_eq!(spec.events, ["node", "service"]);
+        assert_eq!(spec.secret.unwrap().expose()[..], [7; 24]);
+        let (_, spec) = read(r#"{"Name":"ops","URL":"http://a.example"}"#).unwrap();
+        assert_eq!((spec.events, spec.secret), (vec!["alert".to_owned()], None));
         for wrong in [
             r#"{"Name":"ops"}"#,
             r#"{"Name":"o p","URL":"http://a.example"}"#,

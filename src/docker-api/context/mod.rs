@@ -30,7 +30,7 @@ impl Api {
     /// Returns this node's ID if the caller's container operations cover the whole cluster. Returns
     /// `None` if the caller is a task, because tools such as Portainer run an agent on each node
     /// and merge the container lists themselves.
-    pub(crate) fn here_if_cluster_wide(&self) -> Option<NodeId> {
+    pub(crate) fn local_node_if_cluster_wide(&self) -> Option<NodeId> {
         self.here()
             .filter(|_| !matches!(self.caller, Caller::Task { .. }))
     }

@@ -22,14 +22,14 @@ use crate::HandlerResult;
 
 /// Limits concurrent forwarded connections on this node. More would use up the QUIC streams that a
 /// manager needs for its other requests.
-static PLACES: Semaphore = Semaphore::const_new(128);
+static CONNECTION_PERMITS: Semaphore = Semaphore::const_new(128);
 /// Deadline for inspecting the container.
 const INSPECT_DEADLINE: Duration = Duration::from_secs(10);
 /// Deadline for the container to accept the connection.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 /// Idle timeout after the client has half-closed, because it may have disconnected entirely.
-const SILENCE: Duration = Duration::from_secs(60);
-const PIECE_BYTES: usize = 64 << 10;
+const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// Connects to the port in the query and upgrades the request to that connection.
 pub(crate) async fn connect(
@@ -50,7 +50,7 @@ pub(crate) async fn connect(
             "this endpoint requires the header Upgrade: tcp",
         ));
     }
-    let Ok(place) = PLACES.try_acquire() else {
+    let Ok(place) = CONNECTION_PERMITS.try_acquire() else {
         return Err(ApiError::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "too many open connections to containers on this node: close some first",
@@ -70,11 +70,11 @@ pub(crate) async fn connect(
     })?;
     let client = hyper::upgrade::on(&mut request);
     engine.spawn(async move {
-        let carried = match client.await {
-            Ok(client) => carry(TokioIo::new(client), stream).await,
+        let relayed = match client.await {
+            Ok(client) => relay(TokioIo::new(client), stream).await,
             Err(error) => Err(std::io::Error::other(error)),
         };
-        if let Err(error) = carried {
+        if let Err(error) = relayed {
             tracing::debug!(%error, "container connection closed");
         }
         drop(place);
@@ -116,34 +116,34 @@ async fn process_of(engine: &Engine, container: &str) -> Result<Option<i64>, Api
 }
 
 /// Copies in both directions until both sides have closed.
-async fn carry(client: impl AsyncRead + AsyncWrite, container: TcpStream) -> std::io::Result<()> {
+async fn relay(client: impl AsyncRead + AsyncWrite, container: TcpStream) -> std::io::Result<()> {
     let (mut from_client, mut to_client) = split(client);
     let (mut from_container, mut to_container) = container.into_split();
     let client_ended = CancellationToken::new();
-    let there = async {
+    let upstream = async {
         copy(&mut from_client, &mut to_container).await?;
         to_container.shutdown().await?;
         client_ended.cancel();
         Ok(())
     };
-    let back = async {
-        let mut piece = vec![0; PIECE_BYTES];
+    let downstream = async {
+        let mut buffer = vec![0; BUFFER_BYTES];
         loop {
             let length = if client_ended.is_cancelled() {
-                let read = timeout(SILENCE, from_container.read(&mut piece)).await;
+                let read = timeout(HALF_CLOSE_TIMEOUT, from_container.read(&mut buffer)).await;
                 read.map_err(|_| std::io::Error::from(std::io::ErrorKind::TimedOut))??
             } else {
                 tokio::select! {
-                    read = from_container.read(&mut piece) => read?,
+                    read = from_container.read(&mut buffer) => read?,
                     () = client_ended.cancelled() => continue,
                 }
             };
             if length == 0 {
                 return to_client.shutdown().await;
             }
-            to_client.write_all(&piece[..length]).await?;
+            to_client.write_all(&buffer[..length]).await?;
             to_client.flush().await?;
         }
     };
-    tokio::try_join!(there, back).map(|((), ())| ())
+    tokio::try_join!(upstream, downstream).map(|((), ())| ())
 }

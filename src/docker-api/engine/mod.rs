@@ -43,7 +43,7 @@ use self::versions::{Endpoint, Gap};
 use crate::Body;
 
 /// Maximum size of a buffered response. `/info` of a large engine is below one megabyte.
-const MAX_ANSWER_BYTES: usize = 64 << 20;
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// The range of API versions that an engine supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,7 +89,7 @@ struct Outgoing {
 /// A client of one engine.
 #[derive(Debug)]
 pub struct Engine {
-    way: Transport,
+    transport: Transport,
     /// The engine's supported API versions. Cached until a request fails, because the engine may
     /// then have been upgraded.
     versions: ArcSwapOption<EngineVersions>,
@@ -99,23 +99,27 @@ pub struct Engine {
 
 impl Engine {
     pub fn new(address: EngineAddress, tasks: TaskTracker, shutdown: CancellationToken) -> Self {
-        Self::with_way(Transport::Here(address), tasks, shutdown)
+        Self::with_transport(Transport::Local(address), tasks, shutdown)
     }
 
     /// Returns a client of another node's engine.
     pub fn of_node(&self, node: &Node, control: Arc<dyn Control>) -> Self {
-        let way = Transport::There {
+        let transport = Transport::Remote {
             node: node.id,
             hostname: name(node).to_owned(),
             addr: node.addr.clone(),
             control,
         };
-        Self::with_way(way, self.tasks.clone(), self.shutdown.clone())
+        Self::with_transport(transport, self.tasks.clone(), self.shutdown.clone())
     }
 
-    fn with_way(way: Transport, tasks: TaskTracker, shutdown: CancellationToken) -> Self {
+    fn with_transport(
+        transport: Transport,
+        tasks: TaskTracker,
+        shutdown: CancellationToken,
+    ) -> Self {
         Self {
-            way,
+            transport,
             versions: ArcSwapOption::empty(),
             tasks,
             shutdown,
@@ -124,7 +128,7 @@ impl Engine {
 
     /// Returns whether this is the fake engine, which only simulates containers.
     pub(crate) fn is_fake(&self) -> bool {
-        matches!(self.way, Transport::Here(EngineAddress::Fake))
+        matches!(self.transport, Transport::Local(EngineAddress::Fake))
     }
 
     /// Spawns a task that is cancelled when the server shuts down.
@@ -153,8 +157,8 @@ impl Engine {
     ) -> Result<Response<Body>, EngineError> {
         let upgrade = wants_upgrade(request.headers()).then(|| hyper::upgrade::on(&mut request));
         let (parts, upload) = request.into_parts();
-        let difference = self.difference(version, &parts.method, path).await?;
-        let (body, json) = match &difference {
+        let translation = self.translation(version, &parts.method, path).await?;
+        let (body, json) = match &translation {
             Some((_, endpoint)) if endpoint.has_json_body() => {
                 match request::read_within(request::DEADLINE, upload, request::MAX_BYTES).await {
                     Ok(bytes) => (reply::whole(bytes.clone()), Some(bytes)),
@@ -172,7 +176,7 @@ impl Engine {
             body,
             upgrade,
         };
-        self.relay(difference, request, json).await
+        self.relay(translation, request, json).await
     }
 
     /// Forwards a request that is already buffered.
@@ -181,7 +185,7 @@ impl Engine {
             Some((path, query)) => (path, Some(query.to_owned())),
             None => (req.target.as_str(), None),
         };
-        let difference = self.difference(req.version, &req.method, path).await?;
+        let translation = self.translation(req.version, &req.method, path).await?;
         let request = Outgoing {
             method: req.method.clone(),
             version: req.version,
@@ -191,32 +195,33 @@ impl Engine {
             body: reply::whole(req.body.clone()),
             upgrade: None,
         };
-        self.relay(difference, request, Some(req.body.clone()))
+        self.relay(translation, request, Some(req.body.clone()))
             .await
     }
 
     /// Returns the version gap and the endpoint to translate, or `None` if the request needs no
     /// translation.
-    async fn difference(
+    async fn translation(
         &self,
         version: ApiVersion,
         method: &Method,
         path: &str,
     ) -> Result<Option<(Gap, Endpoint)>, EngineError> {
-        let spoken = self.spoken(version).await?;
-        let endpoint = Endpoint::of(method.as_str(), path).filter(|_| spoken != version);
-        Ok(endpoint.map(|endpoint| (Gap::new(version, spoken), endpoint)))
+        let negotiated_version = self.negotiated_version(version).await?;
+        let endpoint =
+            Endpoint::of(method.as_str(), path).filter(|_| negotiated_version != version);
+        Ok(endpoint.map(|endpoint| (Gap::new(version, negotiated_version), endpoint)))
     }
 
     /// Sends a request, translated if necessary. A request that cannot be translated gets an error
     /// response, as if the engine had rejected it.
     async fn relay(
         &self,
-        difference: Option<(Gap, Endpoint)>,
+        translation: Option<(Gap, Endpoint)>,
         request: Outgoing,
         json: Option<Bytes>,
     ) -> Result<Response<Body>, EngineError> {
-        let Some((gap, endpoint)) = difference else {
+        let Some((gap, endpoint)) = translation else {
             return self.exchange(request).await;
         };
         let response = self
@@ -260,14 +265,14 @@ impl Engine {
     ) -> Result<Response<Incoming>, EngineError> {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let query = Some(query).filter(|query| !query.is_empty());
-        let answer = async {
+        let response = async {
             let uri = self.versioned(ApiVersion::OURS, path, query).await?;
             self.send(self.request(Method::GET, &uri, HeaderMap::new(), empty())?)
                 .await
         };
-        timeout(limit, answer)
+        timeout(limit, response)
             .await
-            .unwrap_or_else(|_| Err(self.slow(limit)))
+            .unwrap_or_else(|_| Err(self.timeout_error(limit)))
     }
 
     /// Sends a request without a body and reads the whole response within `limit`.
@@ -278,12 +283,12 @@ impl Engine {
         headers: HeaderMap,
         limit: Duration,
     ) -> Result<(StatusCode, Value), EngineError> {
-        self.ask_in(ApiVersion::OURS, method, path, headers, limit)
+        self.request_in_version(ApiVersion::OURS, method, path, headers, limit)
             .await
     }
 
     /// Like `ask`, but requests the response format of the given API version.
-    pub(crate) async fn ask_in(
+    pub(crate) async fn request_in_version(
         &self,
         version: ApiVersion,
         method: Method,
@@ -293,14 +298,14 @@ impl Engine {
     ) -> Result<(StatusCode, Value), EngineError> {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let query = Some(query).filter(|query| !query.is_empty());
-        let answer = async {
+        let response = async {
             let uri = self.versioned(version, path, query).await?;
             let request = self.request(method, &uri, end_to_end(headers, false), empty())?;
             self.read(boxed(self.send(request).await?)).await
         };
-        timeout(limit, answer)
+        timeout(limit, response)
             .await
-            .unwrap_or_else(|_| Err(self.slow(limit)))
+            .unwrap_or_else(|_| Err(self.timeout_error(limit)))
     }
 
     /// Returns the newest API version that the local engine supports.
@@ -328,8 +333,8 @@ impl Engine {
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| self.broken(error))?;
             bytes.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
-            if bytes.len() > MAX_ANSWER_BYTES {
-                return Err(self.broken(format!("it exceeds {MAX_ANSWER_BYTES} bytes")));
+            if bytes.len() > MAX_RESPONSE_BYTES {
+                return Err(self.broken(format!("it exceeds {MAX_RESPONSE_BYTES} bytes")));
             }
         }
         Ok(bytes)
@@ -347,19 +352,19 @@ impl Engine {
         path: &str,
         query: Option<&str>,
     ) -> Result<String, EngineError> {
-        let version = self.spoken(req).await?;
+        let version = self.negotiated_version(req).await?;
         let query = query.map(|query| format!("?{query}")).unwrap_or_default();
         Ok(format!("/v{version}{path}{query}"))
     }
 
     /// Returns the engine's version that is closest to the client's.
-    async fn spoken(&self, req: ApiVersion) -> Result<ApiVersion, EngineError> {
+    async fn negotiated_version(&self, req: ApiVersion) -> Result<ApiVersion, EngineError> {
         // A remote node translates the request for its own engine, so keep the client's version.
-        if matches!(self.way, Transport::There { .. }) {
+        if matches!(self.transport, Transport::Remote { .. }) {
             return Ok(req);
         }
-        let speaks = self.versions().await?;
-        let closest = req.min(speaks.newest).max(speaks.oldest);
+        let supported = self.versions().await?;
+        let closest = req.min(supported.newest).max(supported.oldest);
         Ok(closest.max(ApiVersion::ENGINE_FLOOR))
     }
 
@@ -368,10 +373,10 @@ impl Engine {
             return Ok(*known);
         }
         let request = self.request(Method::GET, "/version", HeaderMap::new(), empty())?;
-        let answer = async { self.read(boxed(self.send(request).await?)).await };
-        let (_, value) = timeout(CONNECT_DEADLINE, answer)
+        let response = async { self.read(boxed(self.send(request).await?)).await };
+        let (_, value) = timeout(CONNECT_DEADLINE, response)
             .await
-            .unwrap_or_else(|_| Err(self.slow(CONNECT_DEADLINE)))?;
+            .unwrap_or_else(|_| Err(self.timeout_error(CONNECT_DEADLINE)))?;
         let read = |name: &str| value.get(name)?.as_str().and_then(ApiVersion::parse);
         let newest = read("ApiVersion").ok_or_else(|| self.broken("it has no ApiVersion"))?;
         let versions = EngineVersions {
@@ -402,7 +407,7 @@ impl Engine {
     }
 
     async fn send(&self, request: Request<Body>) -> Result<Response<Incoming>, EngineError> {
-        let stream = self.way.connect().await.inspect_err(|_| {
+        let stream = self.transport.connect().await.inspect_err(|_| {
             self.versions.store(None);
         })?;
         let sent = http1::send(stream, request, |connection| self.spawn(connection)).await;
@@ -412,16 +417,16 @@ impl Engine {
         })
     }
 
-    pub(crate) fn slow(&self, limit: Duration) -> EngineError {
+    pub(crate) fn timeout_error(&self, limit: Duration) -> EngineError {
         EngineError::Slow {
-            engine: self.way.to_string(),
+            engine: self.transport.to_string(),
             limit,
         }
     }
 
     fn broken(&self, reason: impl ToString) -> EngineError {
         EngineError::Broken {
-            engine: self.way.to_string(),
+            engine: self.transport.to_string(),
             reason: reason.to_string(),
         }
     }

@@ -40,7 +40,7 @@ const LABEL_TASK: &str = "com.docker.swarm.task.id";
 pub struct EngineProxy {
     engine: Arc<Engine>,
     cluster: ClusterId,
-    measured: Option<Arc<dyn UsageSource>>,
+    usage_source: Option<Arc<dyn UsageSource>>,
 }
 
 impl EngineProxy {
@@ -54,15 +54,15 @@ impl EngineProxy {
         Self {
             engine: Arc::new(Engine::new(address, tasks, shutdown)),
             cluster,
-            measured: None,
+            usage_source: None,
         }
     }
 
     /// Makes the proxy also serve the resource usage of this node and its tasks.
     #[must_use]
-    pub fn with_loads(self, measured: Arc<dyn UsageSource>) -> Self {
+    pub fn with_loads(self, usage_source: Arc<dyn UsageSource>) -> Self {
         Self {
-            measured: Some(measured),
+            usage_source: Some(usage_source),
             ..self
         }
     }
@@ -111,17 +111,17 @@ impl EngineProxy {
         })?;
         // Use the full ID, so that the container that was checked is the one that is used.
         let path = match engine_request {
-            EngineRequest::Load => return reply::ok(&self.measured()?.load()),
-            EngineRequest::LoadHistory => return usage::history(self.measured()?, uri.query()),
+            EngineRequest::Load => return reply::ok(&self.usage_source()?.load()),
+            EngineRequest::LoadHistory => return usage::history(self.usage_source()?, uri.query()),
             EngineRequest::List | EngineRequest::Events => {
-                let query = self.only_ours(engine_request, uri.query())?;
+                let query = self.restrict_to_task_containers(engine_request, uri.query())?;
                 *request.uri_mut() = format!("{path}?{query}")
                     .parse()
                     .map_err(|error| ApiError::bad_request(format!("invalid query: {error}")))?;
                 path.to_owned()
             }
             EngineRequest::Container { container, action } => {
-                let id = self.ours(container).await?;
+                let id = self.task_container_id(container).await?;
                 if action == "connect" {
                     return connect::connect(&self.engine, &id, request).await;
                 }
@@ -130,20 +130,21 @@ impl EngineProxy {
             EngineRequest::Exec { exec, .. } => {
                 let found = self.inspect(&format!("/exec/{exec}/json")).await?;
                 let container = found.get("ContainerID").and_then(Value::as_str);
-                self.ours(container.unwrap_or_default()).await?;
+                self.task_container_id(container.unwrap_or_default())
+                    .await?;
                 path.to_owned()
             }
         };
         Ok(self.engine.forward(request, version, &path).await?)
     }
 
-    fn measured(&self) -> Result<&dyn UsageSource, ApiError> {
-        let measured = self.measured.as_deref();
-        measured.ok_or_else(|| ApiError::not_built("this node does not collect resource usage"))
+    fn usage_source(&self) -> Result<&dyn UsageSource, ApiError> {
+        let usage_source = self.usage_source.as_deref();
+        usage_source.ok_or_else(|| ApiError::not_built("this node does not collect resource usage"))
     }
 
     /// Returns a container's ID if it belongs to a task of this cluster.
-    async fn ours(&self, container: &str) -> Result<String, ApiError> {
+    async fn task_container_id(&self, container: &str) -> Result<String, ApiError> {
         let found = self
             .inspect(&format!("/containers/{container}/json"))
             .await?;
@@ -169,7 +170,7 @@ impl EngineProxy {
     }
 
     /// Adds filters to a list or event query that restrict it to the containers of tasks.
-    fn only_ours(
+    fn restrict_to_task_containers(
         &self,
         engine_request: EngineRequest<'_>,
         query: Option<&str>,

@@ -159,7 +159,11 @@ impl Engine {
         let Ok(request) = self.request(Method::POST, &uri, HeaderMap::new(), empty()) else {
             return;
         };
-        let engine = Self::with_way(self.way.clone(), self.tasks.clone(), self.shutdown.clone());
+        let engine = Self::with_transport(
+            self.transport.clone(),
+            self.tasks.clone(),
+            self.shutdown.clone(),
+        );
         self.spawn(async move {
             // The resize fails if the process has already exited, and then the size does not
             // matter.

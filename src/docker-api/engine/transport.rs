@@ -19,9 +19,9 @@ pub(super) const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 /// The location of an engine and the transport to it.
 #[derive(Debug, Clone)]
 pub(super) enum Transport {
-    Here(EngineAddress),
+    Local(EngineAddress),
     /// Through another node's QUIC endpoint, which proxies HTTP to its engine.
-    There {
+    Remote {
         node: NodeId,
         hostname: String,
         /// `HOST:PORT` of the QUIC endpoint.
@@ -37,15 +37,15 @@ impl Transport {
             reason,
         };
         match self {
-            Self::Here(EngineAddress::Fake) => Err(EngineError::Fake),
-            Self::Here(EngineAddress::Unix(path)) => {
+            Self::Local(EngineAddress::Fake) => Err(EngineError::Fake),
+            Self::Local(EngineAddress::Unix(path)) => {
                 let connected = timeout(CONNECT_DEADLINE, UnixStream::connect(path)).await;
                 connected
                     .unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()))
                     .map(|stream| Box::new(stream) as Pipe)
                     .map_err(|error| unreachable(format!("{error}; is it running?")))
             }
-            Self::There {
+            Self::Remote {
                 node,
                 addr,
                 control,
@@ -58,8 +58,8 @@ impl Transport {
 impl fmt::Display for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Here(address) => write!(f, "at {address}"),
-            Self::There { hostname, .. } => write!(f, "of node {hostname}"),
+            Self::Local(address) => write!(f, "at {address}"),
+            Self::Remote { hostname, .. } => write!(f, "of node {hostname}"),
         }
     }
 }

@@ -15,9 +15,9 @@ use swarmr_protocol::load::{HistoryQuery, LoadHistory, NodeLoad};
 use crate::HandlerResult;
 
 /// Query parameter that holds the history request as JSON.
-const WANT: &str = "want";
+const HISTORY_PARAMETER: &str = "want";
 /// Maximum response size. Each task of a node takes a few hundred bytes.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The source of resource usage for this node and its tasks.
 pub trait UsageSource: Send + Sync + fmt::Debug {
@@ -25,7 +25,7 @@ pub trait UsageSource: Send + Sync + fmt::Debug {
     fn load(&self) -> NodeLoad;
 
     /// Returns past usage.
-    fn load_history(&self, want: HistoryQuery) -> LoadHistory;
+    fn load_history(&self, history_query: HistoryQuery) -> LoadHistory;
 }
 
 /// Fetches another node's current usage over a stream to its QUIC endpoint.
@@ -34,22 +34,33 @@ pub async fn load_of(endpoint: Pipe) -> Result<NodeLoad, String> {
 }
 
 /// Fetches another node's usage history.
-pub async fn load_history_of(endpoint: Pipe, want: HistoryQuery) -> Result<LoadHistory, String> {
-    let want = serde_json::to_string(&want).map_err(|error| error.to_string())?;
-    get(endpoint, &format!("/load/history?{WANT}={}", encode(&want))).await
+pub async fn load_history_of(
+    endpoint: Pipe,
+    history_query: HistoryQuery,
+) -> Result<LoadHistory, String> {
+    let history_query = serde_json::to_string(&history_query).map_err(|error| error.to_string())?;
+    get(
+        endpoint,
+        &format!(
+            "/load/history?{HISTORY_PARAMETER}={}",
+            encode(&history_query)
+        ),
+    )
+    .await
 }
 
 /// Handles `GET /load/history`.
-pub(crate) fn history(measured: &dyn UsageSource, query: Option<&str>) -> HandlerResult {
+pub(crate) fn history(usage_source: &dyn UsageSource, query: Option<&str>) -> HandlerResult {
     let query = Query::parse(query);
-    let want = serde_json::from_str(query.get(WANT).unwrap_or_default());
-    let want = want.map_err(|error| ApiError::bad_request(format!("invalid {WANT}: {error}")))?;
-    reply::ok(&measured.load_history(want))
+    let history_query = serde_json::from_str(query.get(HISTORY_PARAMETER).unwrap_or_default());
+    let history_query = history_query
+        .map_err(|error| ApiError::bad_request(format!("invalid {HISTORY_PARAMETER}: {error}")))?;
+    reply::ok(&usage_source.load_history(history_query))
 }
 
 async fn get<T: DeserializeOwned>(endpoint: Pipe, target: &str) -> Result<T, String> {
-    let answer = fetch(endpoint, target, ANSWER_BYTES_MAX).await?;
-    serde_json::from_slice(&answer).map_err(|error| format!("invalid response: {error}"))
+    let response = fetch(endpoint, target, RESPONSE_BYTES_MAX).await?;
+    serde_json::from_slice(&response).map_err(|error| format!("invalid response: {error}"))
 }
 
 #[cfg(test)]
@@ -81,17 +92,17 @@ mod tests {
             }
         }
 
-        fn load_history(&self, want: HistoryQuery) -> LoadHistory {
+        fn load_history(&self, history_query: HistoryQuery) -> LoadHistory {
             LoadHistory {
-                since: want.since,
-                step_s: want.step_s,
+                since: history_query.since,
+                step_s: history_query.step_s,
                 ..LoadHistory::default()
             }
         }
     }
 
     /// Opens a stream to a node that measures usage, or to an older one that does not.
-    fn door(measures: bool) -> Pipe {
+    fn open_pipe(measures: bool) -> Pipe {
         let (ours, theirs) = tokio::io::duplex(256);
         let cluster = ClusterId::from_bits(1);
         let tasks = TaskTracker::new();
@@ -106,15 +117,15 @@ mod tests {
 
     #[tokio::test]
     async fn manager_receives_node_usage() {
-        assert_eq!(load_of(door(true)).await, Ok(Example.load()));
-        let want = HistoryQuery {
+        assert_eq!(load_of(open_pipe(true)).await, Ok(Example.load()));
+        let history_query = HistoryQuery {
             of: Subject::Task(TaskId::from_bits(5)),
             since: Timestamp(5_000_000_000),
             step_s: 60,
         };
-        let history = load_history_of(door(true), want).await;
-        assert_eq!(history, Ok(Example.load_history(want)));
-        let refused = load_of(door(false)).await.unwrap_err();
+        let history = load_history_of(open_pipe(true), history_query).await;
+        assert_eq!(history, Ok(Example.load_history(history_query)));
+        let refused = load_of(open_pipe(false)).await.unwrap_err();
         assert!(
             refused.contains("does not collect resource usage"),
             "{refused}"

@@ -15,7 +15,7 @@ use crate::context::Api;
 use crate::http::instant::instant;
 
 /// Number of records returned by default.
-const USUAL_LIMIT: usize = 100;
+const DEFAULT_LIMIT: usize = 100;
 
 /// Returns the outcome of the write with this idempotency key or operation ID.
 pub(crate) async fn operation(api: &Api, key: &str) -> HandlerResult {
@@ -49,7 +49,7 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let until = time("until")?;
     let by = query.get("by").unwrap_or_default();
     let limit = match query.get("limit").unwrap_or_default() {
-        "" => USUAL_LIMIT,
+        "" => DEFAULT_LIMIT,
         text => text.parse().map_err(|_| {
             ApiError::bad_request(format!(
                 "invalid limit: got {text:?}, expected a number, or 0 for all"

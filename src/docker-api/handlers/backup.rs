@@ -29,7 +29,7 @@ use crate::HandlerResult;
 use crate::context::Api;
 
 /// Deadline for recording a backup in the state. It is short, so that it does not delay the backup.
-const NOTE_DEADLINE: Duration = Duration::from_secs(1);
+const RECORD_DEADLINE: Duration = Duration::from_secs(1);
 /// Maximum number of backups that are written or read at once. Each occupies a thread.
 const MAX_TRANSFERS: usize = 8;
 static TRANSFERS: Semaphore = Semaphore::const_new(MAX_TRANSFERS);
@@ -64,7 +64,7 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     api.engine.spawn(async move {
         match writing.await.unwrap_or_else(|error| Err(error.into())) {
             Ok(sender) => {
-                note(&context).await;
+                record_in_state(&context).await;
                 sender.finish().await;
             }
             Err(error) => tracing::warn!(%error, "a backup was not completed"),
@@ -75,9 +75,9 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
 
 /// Records the backup in the cluster state, which suppresses the reminder to take one. Without a
 /// quorum this fails, and the failure is only logged.
-async fn note(api: &Api) {
-    let noted = api.record_backup();
-    if !matches!(timeout(NOTE_DEADLINE, noted).await, Ok(Ok(_))) {
+async fn record_in_state(api: &Api) {
+    let recorded = api.record_backup();
+    if !matches!(timeout(RECORD_DEADLINE, recorded).await, Ok(Ok(_))) {
         tracing::info!("failed to record the backup in the cluster state");
     }
 }

@@ -25,10 +25,10 @@ const MAX_LIFETIME: Nanos = Nanos::from_secs(20 * 365 * 24 * 3600);
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(req.query.get("filters"), filters::CLIENTS)?;
-    filters.check_words("role", &["viewer", "operator", "admin"])?;
+    filters.check_allowed_values("role", &["viewer", "operator", "admin"])?;
     let state = api.read().await?;
     let clients = state.clients().filter(|client| {
-        filters.fits_part("name", &client.name)
+        filters.matches_substring("name", &client.name)
             && filters.fits("role", |role| client.role.to_string() == role)
     });
     let clients: Vec<_> = clients.map(|client| render(client)).collect();

@@ -15,7 +15,7 @@ use crate::HandlerResult;
 use crate::context::Api;
 
 /// Number of nodes that are queried concurrently.
-const AT_ONCE: usize = 32;
+const CONCURRENCY: usize = 32;
 
 /// A node to examine.
 struct TargetNode {
@@ -27,8 +27,8 @@ struct TargetNode {
 
 /// Examines every node when called on a manager, and only the local node on a worker.
 pub(crate) async fn examine(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let mend = req.query.strict_flag("mend")?;
-    let patients = match api.control.standing() {
+    let repair = req.query.strict_flag("mend")?;
+    let targets = match api.control.standing() {
         LocalNodeState::Member {
             node,
             role: Role::Worker,
@@ -44,17 +44,17 @@ pub(crate) async fn examine(api: &Api, req: &BufferedRequest) -> HandlerResult {
             .read()
             .await?
             .nodes()
-            .map(|node| patient(node))
+            .map(|node| target_node(node))
             .collect(),
     };
-    let reports = futures::stream::iter(patients)
-        .map(|patient| report(api, patient, mend))
-        .buffered(AT_ONCE)
+    let reports = futures::stream::iter(targets)
+        .map(|target_node| report(api, target_node, repair))
+        .buffered(CONCURRENCY)
         .collect::<Vec<_>>();
     reply::ok(&reports.await)
 }
 
-fn patient(node: &Node) -> TargetNode {
+fn target_node(node: &Node) -> TargetNode {
     TargetNode {
         node: node.id,
         hostname: name(node).to_owned(),
@@ -63,11 +63,13 @@ fn patient(node: &Node) -> TargetNode {
     }
 }
 
-async fn report(api: &Api, patient: TargetNode, mend: bool) -> NodeReport {
-    let examined = if patient.is_down {
+async fn report(api: &Api, target_node: TargetNode, repair: bool) -> NodeReport {
+    let examined = if target_node.is_down {
         Err("the node is down".to_owned())
     } else {
-        api.control.examine(patient.node, &patient.addr, mend).await
+        api.control
+            .examine(target_node.node, &target_node.addr, repair)
+            .await
     };
     let (mut examination, error) = match examined {
         Ok(examination) => (examination, String::new()),
@@ -82,8 +84,8 @@ async fn report(api: &Api, patient: TargetNode, mend: bool) -> NodeReport {
         drift.what = with_host_names(&drift.what, &state);
     }
     NodeReport {
-        node: patient.node.to_string(),
-        hostname: patient.hostname,
+        node: target_node.node.to_string(),
+        hostname: target_node.hostname,
         examination,
         error,
     }

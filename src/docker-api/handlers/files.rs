@@ -22,16 +22,16 @@ use crate::{HandlerResult, admit};
 pub(crate) trait FileResource:
     FileSpec<Id: Send + Sync> + Sized + Send + Sync + 'static
 {
-    type Shown: Serialize;
+    type Rendered: Serialize;
     fn id(bits: u128) -> Self::Id;
     fn newest(state: &State) -> Vec<Arc<File<Self>>>;
     fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError>;
-    fn shown(file: &File<Self>) -> Self::Shown;
+    fn to_wire(file: &File<Self>) -> Self::Rendered;
 
     /// Decodes and validates a new spec, and returns it with its warnings.
-    fn admitted(body: &[u8]) -> Result<(Self, Vec<String>), ApiError>;
+    fn admit_new(body: &[u8]) -> Result<(Self, Vec<String>), ApiError>;
     /// Decodes an update of the labels. Omitted fields keep their values.
-    fn admitted_update(body: &[u8], previous: &Self) -> Result<Self, ApiError>;
+    fn admit_update(body: &[u8], previous: &Self) -> Result<Self, ApiError>;
 
     fn create(id: Self::Id, spec: Box<Self>) -> Op;
     fn update(id: Self::Id, version: u64, spec: Box<Self>) -> Op;
@@ -42,12 +42,12 @@ pub(crate) trait FileResource:
 pub(crate) async fn list<S: FileResource>(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(req.query.get("filters"), filters::FILES)?;
     let files = S::newest(&*api.read().await?);
-    let render = move |file: Arc<File<S>>| fits(&file, &filters).then(|| S::shown(&file));
+    let render = move |file: Arc<File<S>>| fits(&file, &filters).then(|| S::to_wire(&file));
     chunked::list(files, render).await
 }
 
 pub(crate) async fn create<S: FileResource>(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let (spec, warnings) = S::admitted(&req.body)?;
+    let (spec, warnings) = S::admit_new(&req.body)?;
     let id = S::id(api.control.fresh_id());
     api.propose(S::create(id, Box::new(spec))).await?;
     let created = Created {
@@ -59,7 +59,7 @@ pub(crate) async fn create<S: FileResource>(api: &Api, req: &BufferedRequest) ->
 
 pub(crate) async fn inspect<S: FileResource>(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
-    reply::ok(&S::shown(S::find(&state, name)?))
+    reply::ok(&S::to_wire(S::find(&state, name)?))
 }
 
 pub(crate) async fn update<S: FileResource>(
@@ -70,7 +70,7 @@ pub(crate) async fn update<S: FileResource>(
     let version = req.query.version(S::KIND.word())?;
     let state = api.read().await?;
     let file = S::find(&state, name)?;
-    let spec = S::admitted_update(&req.body, &file.spec)?;
+    let spec = S::admit_update(&req.body, &file.spec)?;
     api.propose(S::update(file.id, version, Box::new(spec)))
         .await?;
     reply::empty(StatusCode::OK)
@@ -84,7 +84,7 @@ pub(crate) async fn renew<S: FileResource>(
 ) -> HandlerResult {
     let version = req.query.version(S::KIND.word())?;
     let previous = S::find(&*api.read().await?, name)?.id;
-    let (spec, warnings) = S::admitted(&req.body)?;
+    let (spec, warnings) = S::admit_new(&req.body)?;
     // Running services receive the new payload immediately, so a probable mistake is an error
     // instead of a warning.
     if let Some(mistake) = warnings.first() {
@@ -96,20 +96,20 @@ pub(crate) async fn renew<S: FileResource>(
     let id = S::id(api.control.fresh_id());
     api.propose(S::renew(previous, version, id, Box::new(spec)))
         .await?;
-    renewed::<S>(&api.local_state(), &id.to_string())
+    renew_response::<S>(&api.local_state(), &id.to_string())
 }
 
 /// Responds with the new version and the services that use it.
-pub(crate) fn renewed<S: FileResource>(state: &State, id: &str) -> HandlerResult {
+pub(crate) fn renew_response<S: FileResource>(state: &State, id: &str) -> HandlerResult {
     let file: FileId = S::find(state, id)?.id.into();
     let moved = state
         .services()
         .filter(|service| service.spec.files().any(|it| it.id == file));
-    let renewed = Renewed {
+    let renew_response = Renewed {
         id: id.to_owned(),
         services: moved.map(|service| service.name().to_owned()).collect(),
     };
-    reply::json(StatusCode::CREATED, &renewed)
+    reply::json(StatusCode::CREATED, &renew_response)
 }
 
 pub(crate) async fn remove<S: FileResource>(api: &Api, name: &str) -> HandlerResult {
@@ -119,14 +119,14 @@ pub(crate) async fn remove<S: FileResource>(api: &Api, name: &str) -> HandlerRes
 }
 
 fn fits<S: FileResource>(file: &File<S>, filters: &Filters) -> bool {
-    filters.fits_start("id", &file.id.to_string())
-        && filters.fits_start("name", file.spec.name())
+    filters.matches_prefix("id", &file.id.to_string())
+        && filters.matches_prefix("name", file.spec.name())
         && filters.fits("names", |name| file.spec.name() == name)
-        && filters.fits_swarm_labels("label", file.spec.labels())
+        && filters.matches_swarm_labels("label", file.spec.labels())
 }
 
 impl FileResource for ConfigSpec {
-    type Shown = wire::Config;
+    type Rendered = wire::Config;
     fn id(bits: u128) -> ConfigId {
         ConfigId::from_bits(bits)
     }
@@ -136,13 +136,13 @@ impl FileResource for ConfigSpec {
     fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError> {
         state.find_config(name).map(AsRef::as_ref)
     }
-    fn shown(file: &File<Self>) -> wire::Config {
+    fn to_wire(file: &File<Self>) -> wire::Config {
         wire::file::config(file)
     }
-    fn admitted(body: &[u8]) -> Result<(Self, Vec<String>), ApiError> {
+    fn admit_new(body: &[u8]) -> Result<(Self, Vec<String>), ApiError> {
         admit::config(body)
     }
-    fn admitted_update(body: &[u8], previous: &Self) -> Result<Self, ApiError> {
+    fn admit_update(body: &[u8], previous: &Self) -> Result<Self, ApiError> {
         admit::config_update(body, previous)
     }
     fn create(id: ConfigId, spec: Box<Self>) -> Op {
@@ -165,7 +165,7 @@ impl FileResource for ConfigSpec {
 }
 
 impl FileResource for SecretSpec {
-    type Shown = wire::Secret;
+    type Rendered = wire::Secret;
     fn id(bits: u128) -> SecretId {
         SecretId::from_bits(bits)
     }
@@ -175,13 +175,13 @@ impl FileResource for SecretSpec {
     fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError> {
         state.find_secret(name).map(AsRef::as_ref)
     }
-    fn shown(file: &File<Self>) -> wire::Secret {
+    fn to_wire(file: &File<Self>) -> wire::Secret {
         wire::file::secret(file)
     }
-    fn admitted(body: &[u8]) -> Result<(Self, Vec<String>), ApiError> {
+    fn admit_new(body: &[u8]) -> Result<(Self, Vec<String>), ApiError> {
         admit::secret(body)
     }
-    fn admitted_update(body: &[u8], previous: &Self) -> Result<Self, ApiError> {
+    fn admit_update(body: &[u8], previous: &Self) -> Result<Self, ApiError> {
         admit::secret_update(body, previous)
     }
     fn create(id: SecretId, spec: Box<Self>) -> Op {

@@ -64,9 +64,9 @@ pub(crate) async fn info(api: &Api) -> HandlerResult {
         Err(reason) => own_info(&reason),
     };
     if api.caller.namespaces().is_some() {
-        info = reduced(info);
+        info = redacted_info(info);
         if let Some(cluster) = &mut swarm.cluster {
-            cluster.spec = reduced_spec(&cluster.spec);
+            cluster.spec = redacted_spec(&cluster.spec);
         }
     }
     let swarm = serde_json::to_value(&swarm).unwrap_or_default();
@@ -76,8 +76,8 @@ pub(crate) async fn info(api: &Api) -> HandlerResult {
 
 /// Keeps only what describes the host. The rest counts the containers and images of all namespaces,
 /// or shows the engine's configuration, which can hold the credentials of a proxy.
-fn reduced(mut info: Map<String, Value>) -> Map<String, Value> {
-    const KEPT: [&str; 10] = [
+fn redacted_info(mut info: Map<String, Value>) -> Map<String, Value> {
+    const HOST_FIELDS: [&str; 10] = [
         "Architecture",
         "IndexServerAddress",
         "KernelVersion",
@@ -89,15 +89,15 @@ fn reduced(mut info: Map<String, Value>) -> Map<String, Value> {
         "OperatingSystem",
         "ServerVersion",
     ];
-    info.retain(|key, _| KEPT.contains(&key.as_str()));
-    let mut reduced = own_info("");
-    reduced.remove("Warnings");
-    reduced.extend(info);
-    reduced
+    info.retain(|key, _| HOST_FIELDS.contains(&key.as_str()));
+    let mut redacted_info = own_info("");
+    redacted_info.remove("Warnings");
+    redacted_info.extend(info);
+    redacted_info
 }
 
 /// Removes the cluster's labels, and of swarmr's own settings all but those of routes.
-fn reduced_spec(spec: &ClusterSpec) -> ClusterSpec {
+fn redacted_spec(spec: &ClusterSpec) -> ClusterSpec {
     let swarmr = spec.swarmr.as_ref().map(|own| ClusterExtension {
         routing: own.routing.clone(),
         ..ClusterExtension::default()
@@ -161,7 +161,7 @@ fn own_info(reason: &str) -> Map<String, Value> {
         .map(|name| name.to_string_lossy().into_owned())
         .unwrap_or_default();
     let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let machine = json!({
+    let host = json!({
         "KernelVersion": kernel_version(),
         "OperatingSystem": "linux",
         "OSVersion": "",
@@ -173,7 +173,7 @@ fn own_info(reason: &str) -> Map<String, Value> {
         "ServerVersion": format!("swarmr {OUR_VERSION}"),
         "Warnings": [format!("WARNING: {reason}")]
     });
-    let abilities = json!({
+    let capabilities = json!({
         "MemoryLimit": true,
         "SwapLimit": true,
         "CpuCfsPeriod": true,
@@ -216,7 +216,7 @@ fn own_info(reason: &str) -> Map<String, Value> {
         "InitCommit": {"ID": ""},
         "SecurityOptions": []
     });
-    [machine, abilities, engine]
+    [host, capabilities, engine]
         .into_iter()
         .filter_map(|part| match part {
             Value::Object(part) => Some(part),

@@ -26,7 +26,7 @@ use crate::context::Api;
 use crate::http::instant::instant;
 
 /// Number of nodes whose history is queried concurrently.
-const AT_ONCE: usize = 32;
+const CONCURRENCY: usize = 32;
 const NS_PER_S: i64 = 1_000_000_000;
 const MINUTE_S: u64 = 60;
 /// Default number of steps in a history.
@@ -85,15 +85,18 @@ async fn history(
         Scope::Task(task) => Subject::Task(task),
     };
     let Span { since, step_s } = span;
-    let want = HistoryQuery { of, since, step_s };
+    let history_query = HistoryQuery { of, since, step_s };
     let nodes = scope.nodes(state).into_iter();
     let nodes = nodes.filter_map(|id| state.node(id).cloned());
     let nodes: Vec<Arc<Node>> = nodes.filter(|node| node.responds()).collect();
     let req = futures::stream::iter(nodes).map(|node| async move {
-        let reported = api.control.load_history(node.id, &node.addr, want).await;
+        let reported = api
+            .control
+            .load_history(node.id, &node.addr, history_query)
+            .await;
         (node.id, reported)
     });
-    let reported: Vec<_> = req.buffer_unordered(AT_ONCE).collect().await;
+    let reported: Vec<_> = req.buffer_unordered(CONCURRENCY).collect().await;
     let mut history = LoadHistory {
         since,
         step_s,
@@ -188,8 +191,8 @@ impl Span {
         } else {
             WINDOW_S
         };
-        let wanted_s = step_s.unwrap_or(length_s / STEPS);
-        let step_s = wanted_s
+        let requested_s = step_s.unwrap_or(length_s / STEPS);
+        let step_s = requested_s
             .max(length_s.div_ceil(STEPS_MAX))
             .clamp(1, REMEMBERED_S);
         let step_s = step_s.next_multiple_of(unit_s);

@@ -106,7 +106,7 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
 }
 
 /// Transfers the leadership to a manager.
-pub(crate) async fn lead(api: &Api, name: &str) -> HandlerResult {
+pub(crate) async fn transfer_leadership(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let node = state.find_node(name)?;
     if node.member.is_none() {
@@ -126,12 +126,12 @@ fn roots(state: &State) -> Roots {
 }
 
 fn fits(node: &Node, filters: &Filters) -> bool {
-    filters.fits_start("id", &node.id.to_string())
+    filters.matches_prefix("id", &node.id.to_string())
         && filters.fits("name", |start| {
             node.spec.name.starts_with(start) || node.description.hostname.starts_with(start)
         })
-        && filters.fits_swarm_labels("label", &node.description.engine_labels)
-        && filters.fits_swarm_labels("node.label", &node.spec.labels)
+        && filters.matches_swarm_labels("label", &node.description.engine_labels)
+        && filters.matches_swarm_labels("node.label", &node.spec.labels)
         && filters.fits("role", |role| node.spec.role.to_string() == role)
         // Every listed node has been accepted.
         && filters.fits("membership", |membership| membership == "accepted")

@@ -17,7 +17,7 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let state = api.read().await?;
     let registries = state
         .registries()
-        .filter(|registry| filters.fits_part("name", &registry.name));
+        .filter(|registry| filters.matches_substring("name", &registry.name));
     let registries: Vec<_> = registries.map(|registry| render(registry)).collect();
     reply::ok(&registries)
 }

@@ -98,11 +98,11 @@ fn fits(task: &Task, state: &State, filters: &Filters) -> bool {
     let desired = wire::task::DesiredState::of(task);
     filters.fits("desired-state", |word| desired.word() == word)
         && filters.fits("runtime", |runtime| runtime == "container")
-        && filters.fits_start("id", &task.id.to_string())
-        && (!filters.has("name") || filters.fits_start("name", &wire::task::name(task, state)))
+        && filters.matches_prefix("id", &task.id.to_string())
+        && (!filters.has("name") || filters.matches_prefix("name", &wire::task::name(task, state)))
         && (!filters.has("label")
             || service
-                .is_some_and(|service| filters.fits_swarm_labels("label", &service.spec.labels)))
+                .is_some_and(|service| filters.matches_swarm_labels("label", &service.spec.labels)))
 }
 
 /// Keeps only the up-to-date tasks, which a client counts while it waits for a service to converge.

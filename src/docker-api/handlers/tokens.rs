@@ -19,11 +19,11 @@ const MAX_LABEL_BYTES: usize = 200;
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(req.query.get("filters"), filters::TOKENS)?;
-    filters.check_words("role", &["worker", "manager"])?;
+    filters.check_allowed_values("role", &["worker", "manager"])?;
     let state = api.read().await?;
     let now = api.control.cluster_time(&state);
     let tokens = state.tokens().iter().filter(|token| {
-        filters.fits_part("label", &token.label)
+        filters.matches_substring("label", &token.label)
             && filters.fits("role", |role| token.role.to_string() == role)
     });
     let tokens: Vec<_> = tokens.map(|token| render(token, now)).collect();
@@ -32,7 +32,10 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
 
 pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let create: TokenCreate = lenient::read(&req.body)?;
-    if create.lifetime.is_some_and(|life| life <= Nanos::ZERO) {
+    if create
+        .lifetime
+        .is_some_and(|lifetime| lifetime <= Nanos::ZERO)
+    {
         return Err(ApiError::bad_request(
             "invalid Lifetime: expected more than 0, or omit it for a token that does not expire",
         ));
@@ -56,15 +59,15 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
         role: create.role,
         text: api.control.fresh_token()?,
         created_at: now,
-        expires_at: create.lifetime.map(|life| now + life),
+        expires_at: create.lifetime.map(|lifetime| now + lifetime),
         uses: create.uses,
         used: 0,
     };
     api.propose(Op::CreateToken(Box::new(token))).await?;
-    made(&api.control.local_state(), &id.to_string(), now)
+    created_response(&api.control.local_state(), &id.to_string(), now)
 }
 
-pub(crate) fn made(state: &State, id: &str, now: Timestamp) -> HandlerResult {
+pub(crate) fn created_response(state: &State, id: &str, now: Timestamp) -> HandlerResult {
     reply::json(StatusCode::CREATED, &render(state.find_token(id)?, now))
 }
 

@@ -18,7 +18,7 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let state = api.read().await?;
     let webhooks = state
         .webhooks()
-        .filter(|webhook| filters.fits_part("name", &webhook.name));
+        .filter(|webhook| filters.matches_substring("name", &webhook.name));
     let webhooks = webhooks.map(|webhook| Webhook {
         delivered_until: state.to_cluster_time(webhook.progress.until),
         ..render(webhook)

@@ -67,13 +67,13 @@ impl Filters {
     }
 
     /// Returns whether the key is absent or one of its values is a prefix of `text`.
-    pub(crate) fn fits_start(&self, key: &str, text: &str) -> bool {
+    pub(crate) fn matches_prefix(&self, key: &str, text: &str) -> bool {
         self.fits(key, |value| text.starts_with(value))
     }
 
     /// Returns whether the key is absent or one of its values is a substring of `text`. `^` and `$`
     /// anchor the value, as in `^web$`.
-    pub(crate) fn fits_part(&self, key: &str, text: &str) -> bool {
+    pub(crate) fn matches_substring(&self, key: &str, text: &str) -> bool {
         self.fits(key, |value| {
             let (part, begins) = match value.strip_prefix('^') {
                 Some(part) => (part, true),
@@ -90,21 +90,21 @@ impl Filters {
 
     /// Returns whether `labels` match all of the key's values, each of the form `name` or
     /// `name=value`.
-    pub(crate) fn fits_labels(&self, key: &str, labels: &Labels) -> bool {
+    pub(crate) fn matches_labels(&self, key: &str, labels: &Labels) -> bool {
         self.values(key)
             .iter()
             .all(|wanted| has_label(labels, wanted))
     }
 
-    /// Like `fits_labels`, but for swarm objects, where Docker treats `name=` as `name`.
-    pub(crate) fn fits_swarm_labels(&self, key: &str, labels: &Labels) -> bool {
+    /// Like `matches_labels`, but for swarm objects, where Docker treats `name=` as `name`.
+    pub(crate) fn matches_swarm_labels(&self, key: &str, labels: &Labels) -> bool {
         self.values(key).iter().all(|wanted| {
             let name = wanted.strip_suffix('=').filter(|name| !name.contains('='));
             has_label(labels, name.unwrap_or(wanted))
         })
     }
 
-    /// Like [`check_words`](Self::check_words), but it accepts any case and drops empty values, as
+    /// Like [`check_allowed_values`](Self::check_words), but it accepts any case and drops empty values, as
     /// Docker does for enumerations.
     pub(crate) fn read_enum(&mut self, key: &str, words: &[&str]) -> Result<(), ApiError> {
         if let Some(values) = self.0.get_mut(key) {
@@ -113,11 +113,11 @@ impl Filters {
                 .iter_mut()
                 .for_each(|value| value.make_ascii_lowercase());
         }
-        self.check_words(key, words)
+        self.check_allowed_values(key, words)
     }
 
     /// Checks that every value of the key is one of `words`.
-    pub(crate) fn check_words(&self, key: &str, words: &[&str]) -> Result<(), ApiError> {
+    pub(crate) fn check_allowed_values(&self, key: &str, words: &[&str]) -> Result<(), ApiError> {
         match self
             .values(key)
             .iter()
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_no_filter_and_unknown_keys_are_refused() {
+    fn empty_input_is_no_filter_and_unknown_keys_are_refused() {
         for text in [None, Some(""), Some("{}"), Some("null")] {
             assert_eq!(Filters::parse(text, &[]).unwrap(), Filters::default());
         }
@@ -231,11 +231,11 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_names_may_be_tied_to_their_ends() {
+    fn name_filters_support_anchors() {
         let fits = |value: &str, text: &str| {
             let filters = format!(r#"{{"name":["{value}"]}}"#);
             let filters = Filters::parse(Some(&filters), &["name"]).unwrap();
-            filters.fits_part("name", text)
+            filters.matches_substring("name", text)
         };
         for (value, fitting, other) in [
             ("we", "a-web", "wb"),
@@ -249,12 +249,12 @@ mod tests {
     }
 
     #[test]
-    fn labels_must_all_be_there() {
+    fn label_filter_requires_all_labels() {
         let labels: Labels = [("a".to_owned(), "1".to_owned())].into();
         let fits = |text: &str| {
             Filters::parse(Some(text), &["label"])
                 .unwrap()
-                .fits_labels("label", &labels)
+                .matches_labels("label", &labels)
         };
         assert!(fits(r#"{"label":["a"]}"#));
         assert!(fits(r#"{"label":["a=1"]}"#));

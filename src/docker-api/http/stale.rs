@@ -18,7 +18,7 @@ const BEHIND: HeaderName = HeaderName::from_static("x-swarmr-behind");
 
 /// Returns whether the request selects a stale read, by `?stale=true` or by a header. Routes
 /// without stale reads ignore the header.
-pub(crate) fn is_wanted(req: &BufferedRequest, route: &Route) -> Result<bool, ApiError> {
+pub(crate) fn is_requested(req: &BufferedRequest, route: &Route) -> Result<bool, ApiError> {
     if !route.shows_state() {
         return Ok(false);
     }

@@ -37,7 +37,7 @@ const LARGE_BODY_BYTES: usize = 64 << 10;
 pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerResult {
     let (version, path) = split_version(request.uri().path())?;
     let path = path.to_owned();
-    let look = authorize_route(&api.caller, request.method(), &path)?;
+    let body_check = authorize_route(&api.caller, request.method(), &path)?;
     let route = route(request.method(), &path);
     if let Some(slot) = request.extensions().get::<Slot>()
         && streams::is_stream(&request, &route, &path)
@@ -53,12 +53,15 @@ pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerR
     }
     if route == Route::Engine {
         return Box::pin(containers::forward_to_engine(
-            api, request, version, &path, look,
+            api, request, version, &path, body_check,
         ))
         .await;
     }
     if let Route::ContainerConnect(container) = route {
-        return Box::pin(containers::connect(api, request, version, &container, look)).await;
+        return Box::pin(containers::connect(
+            api, request, version, &container, body_check,
+        ))
+        .await;
     }
     // Archives and backups are streamed, not read whole.
     match &route {
@@ -89,13 +92,13 @@ fn authorize_route(caller: &Caller, method: &Method, path: &str) -> Result<BodyC
     let parts = segments(path);
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
     let rule = endpoint::rule(method.as_str(), &parts);
-    let (needs, look) = rule.map_or((ClientRole::Admin, BodyCheck::Nothing), |rule| {
+    let (needs, body_check) = rule.map_or((ClientRole::Admin, BodyCheck::Nothing), |rule| {
         (rule.2, rule.3)
     });
     let why = || format!("{method} {path}");
     let is_open = caller.namespaces().is_none() || rule.is_some_and(is_namespace_aware);
     let denied = match (is_open, caller.role() >= needs) {
-        (true, true) => return Ok(look),
+        (true, true) => return Ok(body_check),
         (true, false) => Denied { needs, why: why() },
         (false, _) => Denied::outside_namespaces(needs, &why()),
     };
@@ -107,7 +110,7 @@ async fn respond(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRe
         let handler = Box::pin(handle(api, req, route.clone()));
         return idempotency::once(write, api, req, &route, handler).await;
     }
-    if !stale::is_wanted(req, &route)? {
+    if !stale::is_requested(req, &route)? {
         return Box::pin(handle(api, req, route)).await;
     }
     let lag = api.control.lag();
@@ -136,7 +139,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::NodeInspect(name) => nodes::inspect(api, &name).await,
         Route::NodeUpdate(name) => nodes::update(api, req, &name).await,
         Route::NodeRemove(name) => nodes::remove(api, req, &name).await,
-        Route::NodeLead(name) => nodes::lead(api, &name).await,
+        Route::NodeLead(name) => nodes::transfer_leadership(api, &name).await,
         Route::Backup => backup::create(api, req).await,
         Route::ServiceList => services::list(api, req).await,
         Route::ServiceCreate => services::create(api, req).await,

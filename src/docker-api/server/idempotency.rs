@@ -65,8 +65,8 @@ pub(crate) async fn once(
         write.bind(req.method.as_str(), &req.target, &api.caller, &body);
         match api.read_unrestricted().await {
             Ok(state) => {
-                if let Some(answer) = replay(&state) {
-                    return answer;
+                if let Some(response) = replay(&state) {
+                    return response;
                 }
             }
             // Continue without a quorum, because the request may concern one of the engine's own
@@ -75,11 +75,11 @@ pub(crate) async fn once(
             Err(error) => return Err(error.into()),
         }
     }
-    let answer = handler.await;
+    let response = handler.await;
     if write.has_key() && write.lost_race() {
-        replay(&api.control.local_state()).unwrap_or(answer)
+        replay(&api.control.local_state()).unwrap_or(response)
     } else {
-        answer
+        response
     }
 }
 

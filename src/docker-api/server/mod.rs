@@ -93,15 +93,15 @@ pub fn start(
         image_warnings: Arc::default(),
     };
     tasks.spawn_critical(metrics::follow(Arc::new(api.clone()), tasks.clone()));
-    let (doorbell, rings) = mpsc::channel(1);
+    let (listener_requests, rings) = mpsc::channel(1);
     let api = Arc::new(Server {
         api,
         front,
-        doorbell,
+        listener_requests,
     });
     tasks.spawn_critical(tls::follow(api.clone(), tasks.clone()));
     tasks.spawn_critical(ui::listen(api.clone(), rings, tasks.clone()));
-    tasks.spawn_critical(answer_tasks(api.clone(), from_tasks, tasks.clone()));
+    tasks.spawn_critical(serve_tasks(api.clone(), from_tasks, tasks.clone()));
     let client = api.in_process_client();
     (client, accept(api, listener, tasks))
 }
@@ -134,7 +134,7 @@ async fn accept(api: Arc<Server>, listener: UnixListener, tasks: TaskTracker) {
     tasks.wait().await;
 }
 
-async fn answer_tasks(
+async fn serve_tasks(
     api: Arc<Server>,
     mut connections: mpsc::Receiver<TaskConnection>,
     tasks: TaskTracker,
@@ -164,7 +164,7 @@ async fn answer_tasks(
 pub(crate) struct Server {
     api: Api,
     pub front: Arc<dyn UiHandler>,
-    pub(crate) doorbell: ListenerRequests,
+    pub(crate) listener_requests: ListenerRequests,
 }
 
 impl Server {

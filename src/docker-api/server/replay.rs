@@ -51,9 +51,9 @@ pub(crate) fn repeat(
             let request = RequestId::from_bits(record.operation.bits());
             services::run_started(state, &id, request)
         }
-        Route::ConfigRenew(_) => files::renewed::<ConfigSpec>(state, &id),
-        Route::SecretRenew(_) => files::renewed::<SecretSpec>(state, &id),
-        Route::TokenCreate => tokens::made(state, &id, api.control.cluster_time(state)),
+        Route::ConfigRenew(_) => files::renew_response::<ConfigSpec>(state, &id),
+        Route::SecretRenew(_) => files::renew_response::<SecretSpec>(state, &id),
+        Route::TokenCreate => tokens::created_response(state, &id, api.control.cluster_time(state)),
         Route::ClientCreate => Err(ApiError::new(
             StatusCode::CONFLICT,
             format!(
@@ -61,7 +61,7 @@ pub(crate) fn repeat(
                 record.name
             ),
         )),
-        Route::NetworkPrune => networks::pruned(whole, record.operation),
+        Route::NetworkPrune => networks::replay_prune(whole, record.operation),
         Route::Object(_, ObjectAction::Create) => created(&named()),
         Route::Object(_, ObjectAction::Update(_)) => reply::ok(&named()),
         Route::UserCreate | Route::WebhookCreate => reply::empty(StatusCode::CREATED),

@@ -30,7 +30,7 @@ use crate::{Body, HandlerResult, request};
 /// Path prefix of the web UI on every listener.
 pub const PATH: &str = "/page";
 /// Maximum size of a form from an unauthenticated browser. It only needs to hold the sign-in form.
-const MAX_STRANGERS_BYTES: usize = 16 << 10;
+const MAX_UNAUTHENTICATED_BYTES: usize = 16 << 10;
 
 /// Handles the web UI's requests.
 #[async_trait]
@@ -103,21 +103,21 @@ impl UiRequest {
     pub fn as_client(&self) -> Option<InProcessClient> {
         let client = self.came.client.clone()?;
         let from = self.came.from;
-        let is_good = self.lets_in(client.id);
-        is_good.then(|| self.insider(Caller::Remote { client, from }))
+        let is_valid = self.is_client_valid(client.id);
+        is_valid.then(|| self.insider(Caller::Remote { client, from }))
     }
 
     /// Returns API access for the user of a sign-in link, unless the link's issuer is revoked or
     /// expired.
     pub fn as_guest(&self, invitation: Arc<Invitation>) -> Option<InProcessClient> {
         let from = self.came.from;
-        let is_good = invitation.client.is_none_or(|id| self.lets_in(id));
-        is_good.then(|| self.insider(Caller::Guest { invitation, from }))
+        let is_valid = invitation.client.is_none_or(|id| self.is_client_valid(id));
+        is_valid.then(|| self.insider(Caller::Guest { invitation, from }))
     }
 
     /// Returns whether a client's certificate is still valid. This is checked again because a
     /// streaming request may have been authenticated long ago.
-    fn lets_in(&self, id: ClientId) -> bool {
+    fn is_client_valid(&self, id: ClientId) -> bool {
         let state = self.api.control.local_state();
         let client = state.client(id);
         client.is_some_and(|client| client.expires_at > self.now())
@@ -188,7 +188,7 @@ pub async fn answer(
     let most = if is_known {
         request::MAX_BYTES
     } else {
-        MAX_STRANGERS_BYTES
+        MAX_UNAUTHENTICATED_BYTES
     };
     let form = match request::read_within(request::DEADLINE, body, most).await {
         Err(error) if is_known => return Err(error),

@@ -36,7 +36,7 @@ const LINGER: Duration = Duration::from_secs(2);
 const MAX_LINGERING: usize = 128;
 /// Clients whose numbers of connections are within one such step count as equally greedy, so that a
 /// client is not singled out for having a few.
-const GREED_STEP: usize = 16;
+const EVICTION_BUCKET_SIZE: usize = 16;
 
 /// The client that a connection is counted against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -116,7 +116,7 @@ impl Connections {
         let connection = Arc::new(Connection::new(owner));
         let mut open = self.open.lock();
         let owners = open.values().map(|it| it.owner);
-        match self.reached("connections", self.limits.connections, owners, owner) {
+        match self.check_quota("connections", self.limits.connections, owners, owner) {
             None => drop(open.insert(id, connection.clone())),
             Some((among, refusal)) => match victim(&open, among).and_then(|it| open.remove(&it)) {
                 Some(victim) => {
@@ -136,7 +136,7 @@ impl Connections {
 
     /// Checks whether `owner` may add to what `holders` have. If not, returns the error, and
     /// `owner` if the limit is its own.
-    fn reached(
+    fn check_quota(
         &self,
         what: &str,
         quota: Quota,
@@ -172,8 +172,9 @@ fn victim(open: &BTreeMap<u64, Arc<Connection>>, among: Option<Owner>) -> Option
     let candidates = open.iter().filter_map(|(id, connection)| {
         let activity = connection.activity.lock();
         let is_eligible = among.is_none_or(|owner| owner == connection.owner);
-        let greed = held.get(&connection.owner)? / GREED_STEP;
-        (is_eligible && activity.waits_for_client()).then(|| (Reverse(greed), activity.since, *id))
+        let usage_bucket = held.get(&connection.owner)? / EVICTION_BUCKET_SIZE;
+        (is_eligible && activity.waits_for_client())
+            .then(|| (Reverse(usage_bucket), activity.since, *id))
     });
     candidates.min().map(|(.., id)| id)
 }
@@ -248,7 +249,7 @@ impl Slot {
                 Phase::Stream(owner) => Some(owner),
                 Phase::Idle | Phase::Request => None,
             });
-        if let Some((_, refusal)) = pool.reached(what, pool.limits.streams, owners, owner) {
+        if let Some((_, refusal)) = pool.check_quota(what, pool.limits.streams, owners, owner) {
             return Err(refusal);
         }
         self.begin(Phase::Stream(owner))

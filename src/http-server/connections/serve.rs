@@ -39,12 +39,12 @@ impl Slot {
         refuse: fn(ApiError) -> Response<Body>,
         handler: impl FnOnce(Request<Incoming>) -> F + Clone + Send + 'static,
     ) {
-        let answering = InFlight::default();
-        let stream = HalfCloseStream::new(self.track(stream), answering.clone());
+        let in_flight = InFlight::default();
+        let stream = HalfCloseStream::new(self.track(stream), in_flight.clone());
         let slot = self.clone();
         let service = service_fn(move |request| {
             let answer = slot.clone().serve(request, refuse, handler.clone());
-            let answer = answering.clone().during(answer);
+            let answer = in_flight.clone().during(answer);
             async move { Ok::<_, Infallible>(answer.await) }
         });
         let connection = http1::Builder::new()
@@ -152,7 +152,7 @@ pub struct TrackedStream<S> {
 }
 
 impl<S> TrackedStream<S> {
-    fn note<T>(&self, written: Poll<T>) -> Poll<T> {
+    fn track_write<T>(&self, written: Poll<T>) -> Poll<T> {
         self.slot.activity().is_write_blocked = written.is_pending();
         written
     }
@@ -175,7 +175,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TrackedStream<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.note(written)
+        self.track_write(written)
     }
 
     fn poll_write_vectored(
@@ -184,7 +184,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TrackedStream<S> {
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, pieces);
-        self.note(written)
+        self.track_write(written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -196,7 +196,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TrackedStream<S> {
         if flushed.is_ready() && std::mem::take(&mut self.slot.activity().awaits_flush) {
             context.waker().wake_by_ref();
         }
-        self.note(flushed)
+        self.track_write(flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -39,9 +39,9 @@ const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 /// Delay before binding again if the port is in use.
 const RETRY: Duration = Duration::from_secs(5);
 /// Grace period for responding to the request that stopped the listener.
-const LAST_ANSWER_DEADLINE: Duration = Duration::from_secs(2);
+const FINAL_RESPONSE_DEADLINE: Duration = Duration::from_secs(2);
 /// Upper bound for a single sleep while waiting for a client's certificate to expire.
-const LONGEST_WAIT: Nanos = Nanos::from_secs(24 * 3600);
+const EXPIRY_SLEEP_MAX: Nanos = Nanos::from_secs(24 * 3600);
 
 /// A port, and additional names for the server certificate.
 type Settings = (u16, Vec<String>);
@@ -222,7 +222,7 @@ impl Listener {
                     let listener = self.clone();
                     self.tasks.spawn(async move {
                         let identified = async {
-                            let greeted = listener.greet(stream, from).await?;
+                            let greeted = listener.tls_handshake(stream, from).await?;
                             Some((listener.identify(&greeted).await, greeted))
                         };
                         let identified = tokio::select! {
@@ -244,36 +244,36 @@ impl Listener {
     }
 
     /// Performs the TLS handshake within its deadline.
-    async fn greet(&self, stream: TcpStream, from: SocketAddr) -> Option<AcceptedClient> {
-        let greeted = async {
+    async fn tls_handshake(&self, stream: TcpStream, from: SocketAddr) -> Option<AcceptedClient> {
+        let accepted = async {
             stream.set_nodelay(true)?;
             let options = self.front_end.handshake_options();
             self.acceptor.accept_with(stream, options).await
         };
-        let greeted = tokio::select! {
+        let accepted = tokio::select! {
             () = self.stop.cancelled() => return None,
-            greeted = timeout(HANDSHAKE_DEADLINE, greeted) => greeted,
+            accepted = timeout(HANDSHAKE_DEADLINE, accepted) => accepted,
         };
-        let greeted = greeted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        greeted
+        let accepted = accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        accepted
             .inspect_err(|error| tracing::info!(%from, %error, "rejected a remote client"))
             .ok()
     }
 
     /// Returns the client whose certificate was presented, if it is valid.
-    async fn identify(&self, greeted: &AcceptedClient) -> Option<Arc<Client>> {
-        let id = ClientId::of_certificate(greeted.fingerprint.as_ref()?);
+    async fn identify(&self, accepted: &AcceptedClient) -> Option<Arc<Client>> {
+        let id = ClientId::of_certificate(accepted.fingerprint.as_ref()?);
         recognise(&self.context, id).await
     }
 
     /// Serves a connection until either side closes it or the client is revoked.
     async fn serve(
         self: Arc<Self>,
-        greeted: AcceptedClient,
+        accepted: AcceptedClient,
         client: Option<Arc<Client>>,
         from: SocketAddr,
     ) {
-        let certificate = greeted.fingerprint.as_ref().map(ClientId::of_certificate);
+        let certificate = accepted.fingerprint.as_ref().map(ClientId::of_certificate);
         if certificate.is_none() && !self.front_end.admits_without_certificate(from) {
             return;
         }
@@ -289,11 +289,11 @@ impl Listener {
         self.tasks.spawn(async move {
             let stopped = async {
                 listener.stop.cancelled().await;
-                sleep(LAST_ANSWER_DEADLINE).await;
+                sleep(FINAL_RESPONSE_DEADLINE).await;
             };
             tokio::select! {
                 () = ended.cancelled() => {}
-                () = locked_out(&listener.context, known) => cut.cancel(),
+                () = wait_for_revocation(&listener.context, known) => cut.cancel(),
                 () = stopped => cut.cancel(),
             }
         });
@@ -301,7 +301,7 @@ impl Listener {
             from,
             certificate,
             is_known: known.is_some(),
-            stream: Revocable::new(greeted.stream, revoked.clone(), over.drop_guard()),
+            stream: Revocable::new(accepted.stream, revoked.clone(), over.drop_guard()),
             revoked,
             slot,
         };
@@ -319,7 +319,7 @@ pub async fn recognise(context: &RequestContext, id: ClientId) -> Option<Arc<Cli
 
 /// Completes when the client is removed or expires. Never completes for a connection without a
 /// known client, which is checked on each request instead.
-async fn locked_out(context: &RequestContext, id: Option<ClientId>) {
+async fn wait_for_revocation(context: &RequestContext, id: Option<ClientId>) {
     let Some(id) = id else {
         return std::future::pending().await;
     };
@@ -336,7 +336,7 @@ async fn locked_out(context: &RequestContext, id: Option<ClientId>) {
         }
         tokio::select! {
             changed = states.changed() => if changed.is_err() { return },
-            () = sleep(left.min(LONGEST_WAIT).to_std()) => {}
+            () = sleep(left.min(EXPIRY_SLEEP_MAX).to_std()) => {}
         }
     }
 }

@@ -16,7 +16,7 @@ pub struct Revocable {
     /// Completes when `revoked` is cancelled, which wakes a pending read.
     wait: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Signals on drop that the connection is closed.
-    _over: DropGuard,
+    _close_guard: DropGuard,
 }
 
 impl Revocable {
@@ -25,7 +25,7 @@ impl Revocable {
             stream,
             wait: Box::pin(revoked.clone().cancelled_owned()),
             revoked,
-            _over: over,
+            _close_guard: over,
         }
     }
 

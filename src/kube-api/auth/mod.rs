@@ -19,13 +19,13 @@ use crate::request::Target;
 
 /// The claims of a request about its sender. Whether they hold depends on the state.
 #[derive(Clone)]
-pub(crate) struct Sender {
+pub(crate) struct Requester {
     pub(crate) credentials: Credentials,
     pub(crate) from: IpAddr,
     impersonation: Option<Impersonation>,
 }
 
-impl Sender {
+impl Requester {
     pub(crate) fn of(
         certificate: Option<ClientId>,
         from: IpAddr,
@@ -53,7 +53,7 @@ impl Sender {
 /// The permission that a watch or stream was opened with, and that it needs for as long as it lasts.
 #[derive(Clone)]
 pub(crate) struct Permit {
-    pub(crate) sender: Sender,
+    pub(crate) sender: Requester,
     pub(crate) target: Target,
 }
 

@@ -9,7 +9,7 @@ use swarmr_spec::budget::Budget;
 use swarmr_state::State;
 
 use super::write::Attempt;
-use super::{Answer, Call};
+use super::{BufferedResponse, Call};
 use crate::error;
 use crate::object::{list_version, set};
 use crate::request::{DeleteOptions, ListOptions, Params};
@@ -18,7 +18,7 @@ use crate::store::{self, Outcome, Plan, Transaction, is_current_version};
 /// Concurrent deletions of one collection. Raft commits them together.
 const CONCURRENCY: usize = 16;
 
-pub(super) async fn one(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+pub(super) async fn one(call: &Call<'_>, params: &mut Params) -> Result<BufferedResponse, Status> {
     let options = options(call, params)?;
     let done = remove(call, &call.path.name, &options).await?;
     let returns_object = matches!(
@@ -31,7 +31,7 @@ pub(super) async fn one(call: &Call<'_>, params: &mut Params) -> Result<Answer, 
             | Kind::StorageClass
     );
     if done.outcome != Outcome::Removed || returns_object {
-        return Ok(call.answer(200, done.object).with_warnings(done.warnings));
+        return Ok(call.respond(200, done.object).with_warnings(done.warnings));
     }
     let resource = call.resource;
     let uid = k8s::metadata(&done.object).uid();
@@ -39,14 +39,14 @@ pub(super) async fn one(call: &Call<'_>, params: &mut Params) -> Result<Answer, 
     if !resource.group.is_empty() {
         set(&mut details, &["group"], resource.group.as_str().into());
     }
-    Ok(Answer::new(200, &success("details", details)).with_warnings(done.warnings))
+    Ok(BufferedResponse::new(200, &success("details", details)).with_warnings(done.warnings))
 }
 
 pub(super) async fn collection(
     call: &Call<'_>,
     params: &mut Params,
     list: &ListOptions,
-) -> Result<Answer, Status> {
+) -> Result<BufferedResponse, Status> {
     let options = &options(call, params)?;
     if list.is_exact {
         return Err(Status::bad_request(
@@ -74,10 +74,13 @@ pub(super) async fn collection(
     }
     let version = list_version(state.index()).to_string();
     let list = call.format.list(resource, objects, &version, call.now());
-    Ok(Answer::new(200, &list).with_warnings(warnings))
+    Ok(BufferedResponse::new(200, &list).with_warnings(warnings))
 }
 
-pub(super) async fn evict(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+pub(super) async fn evict(
+    call: &Call<'_>,
+    params: &mut Params,
+) -> Result<BufferedResponse, Status> {
     let write = call.write_options(params, false)?;
     let mut attempt = Attempt::default();
     let eviction = call.object(Kind::Eviction.resource(), &write, &mut attempt)?;
@@ -92,7 +95,7 @@ pub(super) async fn evict(call: &Call<'_>, params: &mut Params) -> Result<Answer
     options.is_dry_run |= write.is_dry_run;
     options.is_eviction = true;
     warnings.extend(remove(call, &call.path.name, &options).await?.warnings);
-    Ok(Answer::new(201, &success("code", json!(201))).with_warnings(warnings))
+    Ok(BufferedResponse::new(201, &success("code", json!(201))).with_warnings(warnings))
 }
 
 fn success(field: &str, value: Value) -> Value {

@@ -6,7 +6,7 @@ use swarmr_kube_model::{Kind, Status};
 use swarmr_kube_view::metrics;
 use swarmr_protocol::load::Loads;
 
-use super::{Answer, Call};
+use super::{BufferedResponse, Call};
 use crate::error;
 use crate::request::ListOptions;
 
@@ -17,7 +17,10 @@ pub(super) async fn loads(call: &Call<'_>) -> Result<Loads, Status> {
     loads.map_err(error::unavailable)
 }
 
-pub(super) async fn read(call: &Call<'_>, list: Option<ListOptions>) -> Result<Answer, Status> {
+pub(super) async fn read(
+    call: &Call<'_>,
+    list: Option<ListOptions>,
+) -> Result<BufferedResponse, Status> {
     let loads = loads(call).await?;
     let now = call.now();
     let mut objects = compute::run(|| match call.resource.kind {
@@ -28,7 +31,7 @@ pub(super) async fn read(call: &Call<'_>, list: Option<ListOptions>) -> Result<A
     let Some(options) = list else {
         let mut all = objects.into_iter();
         let object = all.find(|it| k8s::metadata(it).name() == call.path.name);
-        return Ok(call.answer(200, object.ok_or_else(|| call.not_found())?));
+        return Ok(call.respond(200, object.ok_or_else(|| call.not_found())?));
     };
     if options.is_exact {
         return Err(Status::bad_request(
@@ -37,5 +40,5 @@ pub(super) async fn read(call: &Call<'_>, list: Option<ListOptions>) -> Result<A
     }
     objects.retain(|it| options.filter.matches(it));
     let list = call.format.list(call.resource, objects, "", now);
-    Ok(Answer::new(200, &list))
+    Ok(BufferedResponse::new(200, &list))
 }

@@ -48,13 +48,13 @@ pub(crate) struct Call<'a> {
 }
 
 /// A response that is not a stream.
-pub(crate) struct Answer {
+pub(crate) struct BufferedResponse {
     pub(crate) code: u16,
     pub(crate) json: Vec<u8>,
     pub(crate) warnings: Vec<String>,
 }
 
-impl Answer {
+impl BufferedResponse {
     pub(crate) fn new(code: u16, body: &Value) -> Self {
         Self {
             code,
@@ -73,7 +73,7 @@ pub(crate) async fn handle(
     call: &Call<'_>,
     params: &mut Params,
     list: Option<ListOptions>,
-) -> Result<Answer, Status> {
+) -> Result<BufferedResponse, Status> {
     let is_metrics = matches!(call.resource.kind, Kind::PodMetrics | Kind::NodeMetrics);
     match (call.verb, call.path.subresource.as_str(), list) {
         (_, _, list) if is_metrics => metrics::read(call, list).await,
@@ -112,8 +112,8 @@ impl Call<'_> {
     }
 
     /// Responds with a view.
-    fn answer(&self, code: u16, object: Value) -> Answer {
-        Answer::new(code, &self.format.object(self.resource, object, self.now()))
+    fn respond(&self, code: u16, object: Value) -> BufferedResponse {
+        BufferedResponse::new(code, &self.format.object(self.resource, object, self.now()))
     }
 
     fn transaction(&self, is_dry_run: bool) -> Transaction<'_> {

@@ -5,7 +5,7 @@ use swarmr_control::compute;
 use swarmr_http_server::whole;
 use swarmr_kube_model::{Registry, Status};
 
-use super::Answer;
+use super::BufferedResponse;
 use crate::Response;
 use crate::api::Api;
 use crate::error;
@@ -80,13 +80,15 @@ pub(crate) async fn describe(
     registry: &Registry,
     path: &str,
     params: &mut Params,
-) -> Result<Answer, Status> {
+) -> Result<BufferedResponse, Status> {
     let answer = if path.starts_with("/openapi/") {
         // It only distinguishes cached copies.
         params.text("hash");
-        compute::run(|| Some(Answer::new(200, &registry.openapi(path)?))).await
+        compute::run(|| Some(BufferedResponse::new(200, &registry.openapi(path)?))).await
     } else {
-        registry.discovery(path).map(|it| Answer::new(200, &it))
+        registry
+            .discovery(path)
+            .map(|it| BufferedResponse::new(200, &it))
     };
     answer.ok_or_else(error::unknown_path)
 }

@@ -4,20 +4,23 @@ use serde_json::{Value, json};
 use swarmr_control::compute;
 use swarmr_kube_model::{Kind, Status};
 
-use super::{Answer, Call, metrics};
+use super::{BufferedResponse, Call, metrics};
 use crate::error;
 use crate::object::{list_version, needs_conversion};
 use crate::request::{ListOptions, Representation};
 use crate::store::state_at;
 
-pub(super) async fn get(call: &Call<'_>) -> Result<Answer, Status> {
+pub(super) async fn get(call: &Call<'_>) -> Result<BufferedResponse, Status> {
     let mut objects = [call.view(&call.state)?];
     add_usage(call, &mut objects).await;
     let [object] = objects;
-    Ok(call.answer(200, object))
+    Ok(call.respond(200, object))
 }
 
-pub(super) async fn list(call: &Call<'_>, options: &ListOptions) -> Result<Answer, Status> {
+pub(super) async fn list(
+    call: &Call<'_>,
+    options: &ListOptions,
+) -> Result<BufferedResponse, Status> {
     let resource = call.resource;
     let scope = call.path.scope();
     let filter = &options.filter;
@@ -47,7 +50,7 @@ pub(super) async fn list(call: &Call<'_>, options: &ListOptions) -> Result<Answe
         json.push(b'}');
         let code = 200;
         let warnings = Vec::new();
-        return Ok(Answer {
+        return Ok(BufferedResponse {
             code,
             json,
             warnings,
@@ -57,7 +60,7 @@ pub(super) async fn list(call: &Call<'_>, options: &ListOptions) -> Result<Answe
         compute::run(|| swarmr_kube_view::list(&state, resource, scope, filter)).await;
     add_usage(call, &mut objects).await;
     let render = || {
-        Answer::new(
+        BufferedResponse::new(
             200,
             &call.format.list(resource, objects, &version, call.now()),
         )

@@ -7,7 +7,7 @@ use swarmr_kube_model::{FieldError, Kind, Status};
 use swarmr_state::objects::account_token::ISSUER;
 
 use super::write::Attempt;
-use super::{Answer, Call};
+use super::{BufferedResponse, Call};
 use crate::auth::{Credentials, verify_token};
 use crate::request::Params;
 
@@ -23,7 +23,7 @@ pub(super) const fn is_review(kind: Kind) -> bool {
     )
 }
 
-pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<BufferedResponse, Status> {
     let options = call.write_options(params, false)?;
     let mut attempt = Attempt::default();
     let mut review = call.object(call.resource, &options, &mut attempt)?;
@@ -43,7 +43,7 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
     if !k8s::metadata(&review).is_set() {
         k8s::Object::edit(&mut review).metadata().set(json!({}));
     }
-    Ok(Answer::new(201, &review).with_warnings(attempt.warnings))
+    Ok(BufferedResponse::new(201, &review).with_warnings(attempt.warnings))
 }
 
 fn rules(call: &Call<'_>, namespace: &str) -> Result<Value, Status> {
@@ -117,9 +117,9 @@ fn token(call: &Call<'_>, spec: k8s::TokenReviewSpec<'_>) -> Result<Value, Statu
             audiences
         }
     };
-    let wanted = or_api(spec.audiences().to_strings());
+    let requested = or_api(spec.audiences().to_strings());
     let mut audiences = or_api(token.audiences.clone());
-    audiences.retain(|it| wanted.contains(it));
+    audiences.retain(|it| requested.contains(it));
     if audiences.is_empty() {
         return refused("the token is for another audience");
     }

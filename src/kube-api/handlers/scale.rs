@@ -5,17 +5,20 @@ use swarmr_kube_model::k8s;
 use swarmr_kube_model::patch::PatchType;
 use swarmr_kube_model::{FieldError, Kind, Resource, Status, managed};
 
-use super::{Answer, Call, write};
+use super::{BufferedResponse, Call, write};
 use crate::error;
 use crate::object::set;
 use crate::request::Params;
 
-pub(super) fn get(call: &Call<'_>) -> Result<Answer, Status> {
+pub(super) fn get(call: &Call<'_>) -> Result<BufferedResponse, Status> {
     let scale = scale_of(call.resource, &call.view(&call.state)?)?;
-    Ok(Answer::new(200, &scale))
+    Ok(BufferedResponse::new(200, &scale))
 }
 
-pub(super) async fn write(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+pub(super) async fn write(
+    call: &Call<'_>,
+    params: &mut Params,
+) -> Result<BufferedResponse, Status> {
     let kind = (call.verb == "patch")
         .then(|| call.patch_type())
         .transpose()?;
@@ -73,7 +76,7 @@ pub(super) async fn write(call: &Call<'_>, params: &mut Params) -> Result<Answer
         update.replace(object, current)
     })
     .await?;
-    Ok(Answer::new(200, &scale_of(parent, &plan.object)?).with_warnings(plan.warnings))
+    Ok(BufferedResponse::new(200, &scale_of(parent, &plan.object)?).with_warnings(plan.warnings))
 }
 
 fn scale_of(resource: &Resource, object: &Value) -> Result<Value, Status> {

@@ -83,7 +83,7 @@ pub(crate) async fn connect(
     };
     let task = task_of(&call.state, &call.path.namespace, &name)?;
     if subresource != "log" {
-        check_entry(call, &task, &name)?;
+        check_no_escalation(call, &task, &name)?;
         let by = call.context.caller.name();
         let pod = format!("{}/{name}", call.path.namespace);
         tracing::info!(target: "swarmr::audit", by, pod, subresource, "connected to a pod");
@@ -145,11 +145,11 @@ fn endpoint(call: &Call<'_>, service: &str, port: &str) -> Result<(String, Strin
     let endpoints = get(Kind::Endpoints)?;
     let number = port.parse::<i64>().ok();
     let mut ports = k8s::Service::new(&view).spec().ports();
-    let wanted = ports.find(|it| match number {
+    let service_port = ports.find(|it| match number {
         Some(number) => it.port() == Some(number),
         None => it.name() == port,
     });
-    let wanted = wanted.ok_or_else(|| {
+    let service_port = service_port.ok_or_else(|| {
         error::service_unavailable(format!(
             "no service port {port:?} found for service {service:?}"
         ))
@@ -157,7 +157,7 @@ fn endpoint(call: &Call<'_>, service: &str, port: &str) -> Result<(String, Strin
     let mut candidates = Vec::new();
     for subset in k8s::Endpoints::new(&endpoints).subsets() {
         let mut ports = subset.ports();
-        if let Some(target) = ports.find(|it| it.name() == wanted.name()) {
+        if let Some(target) = ports.find(|it| it.name() == service_port.name()) {
             let pods = subset.addresses();
             let pods = pods.filter_map(|it| Some(it.target_ref().if_set()?.name()));
             candidates
@@ -173,7 +173,7 @@ fn endpoint(call: &Call<'_>, service: &str, port: &str) -> Result<(String, Strin
 }
 
 /// Checks that the caller gains no rights from the token in a pod.
-fn check_entry(call: &Call<'_>, task: &Task, name: &str) -> Result<(), Status> {
+fn check_no_escalation(call: &Call<'_>, task: &Task, name: &str) -> Result<(), Status> {
     let Some(workload) = call.state.spec_of(task).and_then(|it| it.workload()) else {
         return Ok(());
     };

@@ -7,7 +7,7 @@ use swarmr_spec::budget::Budget;
 use swarmr_spec::{Nanos, TaskId};
 use swarmr_state::objects::account_token::{AccountToken, ISSUER};
 
-use super::{Answer, Call, check_type};
+use super::{BufferedResponse, Call, check_type};
 use crate::error;
 use crate::request::Params;
 
@@ -17,7 +17,7 @@ const MAX_SECONDS: i64 = 1 << 32;
 /// Longer requests are shortened to this, as with `--service-account-max-token-expiration`.
 const LIFETIME_SECONDS_MAX: i64 = 24 * 3600;
 
-pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<BufferedResponse, Status> {
     let resource = Kind::TokenRequest.resource();
     let options = call.write_options(params, false)?;
     let namespace = &call.path.namespace;
@@ -84,7 +84,7 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
     let status = json!({"token": token, "expirationTimestamp": time::format(expires_at)});
     response.metadata().set(metadata);
     response.status().set(status);
-    Ok(Answer::new(201, &request).with_warnings(warnings))
+    Ok(BufferedResponse::new(201, &request).with_warnings(warnings))
 }
 
 /// Returns the task of the pod with which the token is to expire.

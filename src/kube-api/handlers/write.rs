@@ -10,7 +10,7 @@ use swarmr_kube_model::{FieldError, Kind, Resource, Status};
 use swarmr_spec::budget::Budget;
 use swarmr_state::State;
 
-use super::{Answer, Call};
+use super::{BufferedResponse, Call};
 use crate::object::parse_version;
 use crate::request::{Params, WriteOptions};
 use crate::store::{Current, Outcome, Plan, Update, is_current_version};
@@ -26,7 +26,10 @@ pub(super) struct Attempt {
     pub(super) warnings: Vec<String>,
 }
 
-pub(super) async fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+pub(super) async fn create(
+    call: &Call<'_>,
+    params: &mut Params,
+) -> Result<BufferedResponse, Status> {
     let options = call.write_options(params, false)?;
     commit(call, &options, |state, attempt| {
         let object = call.object(call.resource, &options, attempt)?;
@@ -36,7 +39,10 @@ pub(super) async fn create(call: &Call<'_>, params: &mut Params) -> Result<Answe
     .await
 }
 
-pub(super) async fn update(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+pub(super) async fn update(
+    call: &Call<'_>,
+    params: &mut Params,
+) -> Result<BufferedResponse, Status> {
     let options = call.write_options(params, false)?;
     commit(call, &options, |state, attempt| {
         let mut object = call.object(call.resource, &options, attempt)?;
@@ -68,7 +74,10 @@ pub(super) async fn update(call: &Call<'_>, params: &mut Params) -> Result<Answe
     .await
 }
 
-pub(super) async fn patch(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+pub(super) async fn patch(
+    call: &Call<'_>,
+    params: &mut Params,
+) -> Result<BufferedResponse, Status> {
     let kind = call.patch_type()?;
     let options = call.write_options(params, kind == PatchType::Apply)?;
     if kind == PatchType::Apply {
@@ -84,7 +93,7 @@ pub(super) async fn patch(call: &Call<'_>, params: &mut Params) -> Result<Answer
     .await
 }
 
-async fn apply(call: &Call<'_>, options: &WriteOptions) -> Result<Answer, Status> {
+async fn apply(call: &Call<'_>, options: &WriteOptions) -> Result<BufferedResponse, Status> {
     commit(call, options, |state, attempt| {
         let mut configuration = call.configuration(call.resource, options, attempt)?;
         let current = call.current(state);
@@ -109,13 +118,13 @@ async fn commit(
     call: &Call<'_>,
     options: &WriteOptions,
     plan: impl Fn(&State, &mut Attempt) -> Result<Plan, Status>,
-) -> Result<Answer, Status> {
+) -> Result<BufferedResponse, Status> {
     let done = run(call, options, plan).await?;
     let code = match done.outcome {
         Outcome::Created => 201,
         Outcome::Updated | Outcome::Removed => 200,
     };
-    Ok(call.answer(code, done.object).with_warnings(done.warnings))
+    Ok(call.respond(code, done.object).with_warnings(done.warnings))
 }
 
 /// Commits a write. `plan` runs again if the write loses a race.

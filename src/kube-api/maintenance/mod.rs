@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::pass::Pass;
 use crate::api::{Api, Bootstrap};
-use crate::store::{operation, trial};
+use crate::store::{dry_run_op, operation};
 
 /// The shortest pause between two passes, however often the state changes.
 const PASS_INTERVAL: Duration = Duration::from_millis(50);
@@ -51,7 +51,7 @@ pub(crate) async fn prepare(api: Arc<Api>) {
 /// managers still serve the API if the leader cannot bind its port.
 pub(crate) async fn run(api: Arc<Api>) {
     let mut states = api.context.control.watch_state();
-    while states.wait_for(|it| is_on(it)).await.is_ok() {
+    while states.wait_for(|it| is_enabled(it)).await.is_ok() {
         // A listener is about to create them, and racing it would leave rejections in the audit log.
         let created = async {
             states
@@ -60,22 +60,22 @@ pub(crate) async fn run(api: Arc<Api>) {
                 .is_ok()
         };
         let _ = timeout(FOLLOWER_INTERVAL, created).await;
-        Box::pin(run_while_on(&api)).await;
+        Box::pin(run_while_enabled(&api)).await;
     }
 }
 
-fn is_on(state: &State) -> bool {
+fn is_enabled(state: &State) -> bool {
     state
         .cluster()
         .is_some_and(|it| it.spec.kubernetes_api().is_some())
 }
 
-async fn run_while_on(api: &Api) {
+async fn run_while_enabled(api: &Api) {
     let mut states = api.context.control.watch_state();
     let mut volumes_tried = BTreeMap::new();
     loop {
         // `run` reads the same channel, so that it does not start this again at once.
-        if !is_on(&states.borrow_and_update()) {
+        if !is_enabled(&states.borrow_and_update()) {
             return;
         }
         let leader = api.context.control.consensus().leader;
@@ -83,7 +83,7 @@ async fn run_while_on(api: &Api) {
             sleep(FOLLOWER_INTERVAL).await;
             continue;
         }
-        let (pause, wake_after) = lead(api, &mut volumes_tried).await;
+        let (pause, wake_after) = run_leader_pass(api, &mut volumes_tried).await;
         sleep(pause).await;
         if let Ok(Err(_)) = timeout(wake_after, states.changed()).await {
             return;
@@ -92,7 +92,10 @@ async fn run_while_on(api: &Api) {
 }
 
 /// Runs one pass. Returns the pause before the next one, and how long that may wait for a change.
-async fn lead(api: &Api, volumes_tried: &mut BTreeMap<String, Instant>) -> (Duration, Duration) {
+async fn run_leader_pass(
+    api: &Api,
+    volumes_tried: &mut BTreeMap<String, Instant>,
+) -> (Duration, Duration) {
     let is_complete = bootstrap::run(api).await.is_ok();
     let state = api.local_state();
     let registry = api.registry(&state);
@@ -142,7 +145,7 @@ async fn lead(api: &Api, volumes_tried: &mut BTreeMap<String, Instant>) -> (Dura
 /// Proposes a write unless a trial shows that it would fail, which would only fill the audit log.
 async fn commit(api: &Api, write: DocumentWrite) -> Result<(), WriteError> {
     let op = operation(write);
-    trial(&api.context, &api.local_state(), op.clone())?;
+    dry_run_op(&api.context, &api.local_state(), op.clone())?;
     api.context.propose(op).await.map(drop)
 }
 

@@ -72,14 +72,14 @@ pub(super) async fn upgrade(client: &Client, path: &str) -> Result<Upgraded, Sta
         let upgraded = hyper::upgrade::on(response).await;
         upgraded.map_err(|error| unavailable(error.to_string()))
     };
-    let late = |_| {
+    let timed_out = |_| {
         unavailable(format!(
             "the pod's node did not respond within {DEADLINE:?}"
         ))
     };
     timeout(DEADLINE, upgrading)
         .await
-        .map_err(late)?
+        .map_err(timed_out)?
         .map(TokioIo::new)
 }
 

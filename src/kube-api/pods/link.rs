@@ -138,9 +138,9 @@ impl Handshake {
             let mut session = pin!(session);
             let mut connection = pin!(async move {
                 if is_websocket {
-                    carry_messages(stream, far).await
+                    relay_messages(stream, far).await
                 } else {
-                    carry_bytes(stream, far).await
+                    relay_bytes(stream, far).await
                 }
             });
             tokio::select! {
@@ -155,7 +155,7 @@ impl Handshake {
     }
 }
 
-async fn carry_messages(stream: impl Duplex, link: Link) {
+async fn relay_messages(stream: impl Duplex, link: Link) {
     let (mut sink, mut source) = websocket::wrap(stream).await.split();
     let Link {
         input: mut from_session,
@@ -207,7 +207,7 @@ async fn carry_messages(stream: impl Duplex, link: Link) {
     drop(timeout(LINGER, close).await);
 }
 
-async fn carry_bytes(stream: impl Duplex, link: Link) {
+async fn relay_bytes(stream: impl Duplex, link: Link) {
     let (mut from_client, mut to_client) = split(stream);
     let Link { mut input, output } = link;
     let receive = async {
@@ -263,7 +263,7 @@ mod tests {
             client.read_exact(&mut received).await.unwrap();
             received
         };
-        let ((), received) = tokio::join!(carry_messages(server, far), client);
+        let ((), received) = tokio::join!(relay_messages(server, far), client);
         assert_eq!(&received, b"\x82\x03\x01hi\x88\x02\x03\xe8");
     }
 }

@@ -34,7 +34,7 @@ pub(crate) async fn log(pod: PodRequest, request: Request<Incoming>) -> Result<R
         *response.status_mut() = StatusCode::NO_CONTENT;
         return Ok(response);
     }
-    let wanted = ContainerLogQuery {
+    let log_query = ContainerLogQuery {
         id: with_log(&container, &pod.name, flag(&query, "previous"))?,
         name: container.name,
         task: pod.task.clone(),
@@ -42,8 +42,8 @@ pub(crate) async fn log(pod: PodRequest, request: Request<Incoming>) -> Result<R
         tail: options.tail,
         follow: flag(&query, "follow"),
     };
-    let subject = format!("container {:?} in pod {:?}", wanted.name, pod.name);
-    let entries = pod.docker.container_log(&wanted).await.map_err(|why| {
+    let subject = format!("container {:?} in pod {:?}", log_query.name, pod.name);
+    let entries = pod.docker.container_log(&log_query).await.map_err(|why| {
         let message = format!("cannot read the log of {subject}: {why}");
         Status::new(503, "ServiceUnavailable", message)
     })?;

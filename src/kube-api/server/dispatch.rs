@@ -17,11 +17,11 @@ use swarmr_spec::ClientId;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::response::{add_warnings, of_answer, of_status};
+use super::response::{add_warnings, from_buffered, of_status};
 use super::route::{Routed, find, route};
 use crate::Response;
 use crate::api::Api;
-use crate::auth::{Permit, Sender};
+use crate::auth::{Permit, Requester};
 use crate::error;
 use crate::handlers::{self, Call, public, streams, watch};
 use crate::request::{Format, Params, Target};
@@ -82,7 +82,7 @@ struct Exchange {
     user_agent: String,
     /// `None` once a handler has taken the body.
     request: Option<Request<Incoming>>,
-    sender: Option<Sender>,
+    sender: Option<Requester>,
 }
 
 impl Exchange {
@@ -99,7 +99,7 @@ impl Exchange {
         let bootstrapped = api.bootstrapped().await;
         let headers = self.request.as_ref().map(Request::headers);
         let headers = headers.ok_or_else(error::unknown_path)?;
-        let sender = Sender::of(peer.certificate, peer.from, headers, &api.local_state())?;
+        let sender = Requester::of(peer.certificate, peer.from, headers, &api.local_state())?;
         self.sender = Some(sender.clone());
         bootstrapped?;
         let routed = route(api, &sender, &target, &mut self.params).await?;
@@ -140,14 +140,14 @@ impl Exchange {
             target: target.clone(),
         };
         // An empty value also means true.
-        let is_brief = path.subresource == "log" && self.params.all("follow").is_empty();
-        if (is_stream && !is_brief) || target.verb == "watch" {
+        let is_finite_log = path.subresource == "log" && self.params.all("follow").is_empty();
+        if (is_stream && !is_finite_log) || target.verb == "watch" {
             let slot = self
                 .request
                 .as_ref()
                 .and_then(|it| it.extensions().get::<Slot>());
             let begun = slot.map(|it| it.begin_stream_of(sender.credentials.owner(), STREAMS));
-            begun.transpose().map_err(error::of_listener)?;
+            begun.transpose().map_err(error::from_listener_error)?;
         }
         if let Some(request) = self.request.take_if(|_| is_stream) {
             let connecting = streams::connect(&call, permit(), peer.revoked.clone(), request);
@@ -170,10 +170,10 @@ impl Exchange {
                 let is_pretty = self.params.flag("pretty")? == Some(true);
                 if let Some(request) = self.request.take() {
                     let body = read_whole(request, MAX_BODY_BYTES).await;
-                    call.body = body.map_err(error::of_listener)?;
+                    call.body = body.map_err(error::from_listener_error)?;
                 }
                 let handling = Box::pin(handlers::handle(&call, &mut self.params, list));
-                of_answer(within(deadline, handling).await?, is_pretty)
+                from_buffered(within(deadline, handling).await?, is_pretty)
             }
         };
         let custom = call.resource.custom.as_ref();
@@ -189,7 +189,7 @@ impl Exchange {
         let describing = public::describe(registry, &self.path, &mut self.params);
         let mut answer = within(deadline, describing).await?;
         answer.warnings.extend(self.params.warnings());
-        Ok(of_answer(answer, is_pretty == Some(true)))
+        Ok(from_buffered(answer, is_pretty == Some(true)))
     }
 
     /// Records a denial. Requests without any valid signature are only logged, because anyone can

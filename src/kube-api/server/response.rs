@@ -7,13 +7,13 @@ use swarmr_http_server::whole;
 use swarmr_kube_model::Status;
 
 use crate::Response;
-use crate::handlers::Answer;
+use crate::handlers::BufferedResponse;
 
 /// Some clients fail on more than 100 headers.
 const MAX_WARNINGS: usize = 50;
 const MAX_WARNING_CHARACTERS: usize = 1024;
 
-pub(super) fn of_answer(mut answer: Answer, is_pretty: bool) -> Response {
+pub(super) fn from_buffered(mut answer: BufferedResponse, is_pretty: bool) -> Response {
     if is_pretty && let Ok(value) = serde_json::from_slice::<Value>(&answer.json) {
         answer.json = format!("{value:#}\n").into_bytes();
     }
@@ -28,7 +28,7 @@ pub(super) fn of_answer(mut answer: Answer, is_pretty: bool) -> Response {
 }
 
 pub(super) fn of_status(status: &Status) -> Response {
-    let mut response = of_answer(Answer::new(status.code, &status.to_json()), false);
+    let mut response = from_buffered(BufferedResponse::new(status.code, &status.to_json()), false);
     if let Some(seconds) = status.details["retryAfterSeconds"].as_u64() {
         response.headers_mut().insert(RETRY_AFTER, seconds.into());
     }

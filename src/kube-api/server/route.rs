@@ -7,7 +7,7 @@ use swarmr_kube_model::{Kind, Registry, Resource, Status};
 use swarmr_state::State;
 
 use crate::api::Api;
-use crate::auth::{Identity, Sender};
+use crate::auth::{Identity, Requester};
 use crate::error;
 use crate::handlers::streams::is_stream;
 use crate::object::{list_version, parse_version};
@@ -26,7 +26,7 @@ pub(super) struct Routed {
 /// Authorizes a request in a state that is as recent as the request needs.
 pub(super) async fn route(
     api: &Api,
-    sender: &Sender,
+    sender: &Requester,
     target: &Target,
     params: &mut Params,
 ) -> Result<Routed, Status> {
@@ -51,8 +51,8 @@ async fn state_for(
     let Some(path) = &target.resource else {
         return Ok((identity_state(&api.context).await, true));
     };
-    let is_question = path.group.starts_with("auth") && path.plural.ends_with("reviews");
-    if is_stream(&path.subresource) || path.subresource == "token" || is_question {
+    let is_review = path.group.starts_with("auth") && path.plural.ends_with("reviews");
+    if is_stream(&path.subresource) || path.subresource == "token" || is_review {
         return Ok((identity_state(&api.context).await, true));
     }
     let local = api.local_state();
@@ -73,7 +73,7 @@ async fn state_for(
 
 fn route_in(
     api: &Api,
-    sender: &Sender,
+    sender: &Requester,
     target: &Target,
     params: &mut Params,
     state: Arc<State>,

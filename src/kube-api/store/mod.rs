@@ -25,7 +25,7 @@ pub(crate) use self::versions::is_current_version;
 use crate::api::Api;
 use crate::error;
 use crate::object::object_version;
-use crate::queues::Turn;
+use crate::queues::QueueGuard;
 
 /// How long a write is retried while it loses races.
 const RETRY_DEADLINE: Duration = Duration::from_secs(20);
@@ -96,7 +96,7 @@ impl Transaction<'_> {
         let _object_turn = if self.name.is_empty() || self.is_dry_run {
             None
         } else {
-            Some(self.wait_for_turn(self.name, deadline).await?)
+            Some(self.lock_queue(self.name, deadline).await?)
         };
         let mut scope_turn = None;
         let mut state = self.api.local_state();
@@ -120,7 +120,7 @@ impl Transaction<'_> {
                 }
             };
             let failed = |error| {
-                error::of_write(self.resource, k8s::metadata(&planned.object).name(), error)
+                error::from_write_error(self.resource, k8s::metadata(&planned.object).name(), error)
             };
             let rejected = match self.context.propose(op).await {
                 Ok(reply) => return Ok(self.committed(planned, &reply)),
@@ -138,7 +138,7 @@ impl Transaction<'_> {
             }
             // Writers of different objects collide on guards, such as those of a quota.
             if races == 2 && scope_turn.is_none() {
-                scope_turn = Some(self.wait_for_turn("", deadline).await?);
+                scope_turn = Some(self.lock_queue("", deadline).await?);
             }
             sleep(backoff(races + rejections)).await;
             // This manager has applied the rejected entry, and so all that came before the request.
@@ -160,19 +160,20 @@ impl Transaction<'_> {
         let Some(op) = write.map(operation) else {
             return Ok((None, planned));
         };
-        let failed =
-            |error| error::of_write(self.resource, k8s::metadata(&planned.object).name(), error);
+        let failed = |error| {
+            error::from_write_error(self.resource, k8s::metadata(&planned.object).name(), error)
+        };
         if let Some(implied) = implied {
             let authorized = self.context.authorize(&operation(implied));
             authorized.map_err(|error| failed(error.into()))?;
         }
         if !self.is_dry_run {
             if wants_trial {
-                trial(self.context, state, op.clone()).map_err(failed)?;
+                dry_run_op(self.context, state, op.clone()).map_err(failed)?;
             }
             return Ok((Some(op), planned));
         }
-        let after = trial(self.context, state, op).map_err(failed)?;
+        let after = dry_run_op(self.context, state, op).map_err(failed)?;
         let version = k8s::metadata(&planned.object).resource_version().to_owned();
         planned.read_back(self.resource, &after);
         k8s::Object::edit(&mut planned.object)
@@ -201,7 +202,7 @@ impl Transaction<'_> {
         planned
     }
 
-    async fn wait_for_turn(&self, name: &str, deadline: Instant) -> Result<Turn, Status> {
+    async fn lock_queue(&self, name: &str, deadline: Instant) -> Result<QueueGuard, Status> {
         let key = DocumentKey::new(self.resource.key(), self.namespace, name);
         let is_shared = || self.context.control.consensus().voters.len() > 1;
         let turn = self.api.queues.wait(key, deadline, is_shared).await;
@@ -213,8 +214,8 @@ impl Transaction<'_> {
 }
 
 fn backoff(races: u32) -> Duration {
-    let most = Duration::from_millis(1 << races.min(8)).min(BACKOFF_MAX);
-    most.mul_f64(rand::random())
+    let max_delay = Duration::from_millis(1 << races.min(8)).min(BACKOFF_MAX);
+    max_delay.mul_f64(rand::random())
 }
 
 pub(crate) fn operation(write: DocumentWrite) -> Op {
@@ -222,7 +223,11 @@ pub(crate) fn operation(write: DocumentWrite) -> Op {
 }
 
 /// Authorizes and admits an operation, and applies it to a copy of the state.
-pub(crate) fn trial(context: &RequestContext, state: &State, op: Op) -> Result<State, WriteError> {
+pub(crate) fn dry_run_op(
+    context: &RequestContext,
+    state: &State,
+    op: Op,
+) -> Result<State, WriteError> {
     context.authorize(&op)?;
     RequestContext::admit(&op, state)?;
     let mut after = state.clone();

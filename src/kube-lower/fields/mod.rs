@@ -15,7 +15,7 @@ use swarmr_kube_model::json::{entries, is_zero, items, lookup};
 use swarmr_kube_model::schema::{Schema, Shape};
 use swarmr_kube_model::{FieldError, Kind};
 
-use rule::{Site, Type, Verdict};
+use rule::{FieldContext, Type, Verdict};
 
 pub use manual::manual;
 
@@ -122,7 +122,7 @@ impl Check<'_> {
     fn apply_rules(&mut self, known: &Type, parent: &Value, previous: &Value, path: &Path<'_>) {
         for rule in known.rules.iter().filter(|it| it.verdict != Verdict::Noted) {
             for name in rule.names() {
-                let site = Site {
+                let site = FieldContext {
                     value: lookup(parent, name),
                     parent,
                     previous: lookup(previous, name),

@@ -46,14 +46,14 @@ pub(crate) enum When {
     /// A non-empty value other than these, also as an item of a list.
     IsNot(&'static [&'static str]),
     /// The described entries of a map.
-    Entry(&'static str, fn(&str, &Site<'_>) -> bool),
+    Entry(&'static str, fn(&str, &FieldContext<'_>) -> bool),
     /// The described values.
-    Test(&'static str, fn(&Site<'_>) -> bool),
+    Test(&'static str, fn(&FieldContext<'_>) -> bool),
 }
 
 /// A field of an object that is being checked.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Site<'a> {
+pub(crate) struct FieldContext<'a> {
     pub(crate) value: &'a Value,
     /// The struct whose rule is evaluated.
     pub(crate) parent: &'a Value,
@@ -62,7 +62,7 @@ pub(crate) struct Site<'a> {
     pub(crate) namespace: &'a str,
 }
 
-impl<'a> Site<'a> {
+impl<'a> FieldContext<'a> {
     /// Returns the items of the value, which is a list.
     pub(crate) fn items<T>(&self) -> List<'a, T> {
         List::from_json(self.value)
@@ -143,19 +143,19 @@ impl Rule {
 
 impl When {
     /// Returns one item for each match, which is the key if an entry of a map matched.
-    pub(crate) fn matches<'a>(self, site: &Site<'a>) -> Vec<Option<&'a str>> {
+    pub(crate) fn matches<'a>(self, site: &FieldContext<'a>) -> Vec<Option<&'a str>> {
         let value = site.value;
         let is_match = match self {
             _ if value.is_null() => false,
             Self::Set => !is_zero(value),
             Self::Present => true,
             Self::Changed => !is_zero(value) && value != site.previous,
-            Self::Is(listed) => words(value).any(|it| listed.contains(&it.as_str())),
-            Self::IsNot(listed) => words(value).any(|it| !listed.contains(&it.as_str())),
+            Self::Is(listed) => scalar_texts(value).any(|it| listed.contains(&it.as_str())),
+            Self::IsNot(listed) => scalar_texts(value).any(|it| !listed.contains(&it.as_str())),
             Self::Test(_, test) => test(site),
             Self::Entry(_, test) => {
-                let found =
-                    entries(value).filter(|(key, value)| test(key, &Site { value, ..*site }));
+                let found = entries(value)
+                    .filter(|(key, value)| test(key, &FieldContext { value, ..*site }));
                 return found.map(|(key, _)| Some(key.as_str())).collect();
             }
         };
@@ -164,7 +164,7 @@ impl When {
 }
 
 /// Returns the text of a scalar, or of each item of a list, unless it is empty.
-fn words(value: &Value) -> impl Iterator<Item = String> {
+fn scalar_texts(value: &Value) -> impl Iterator<Item = String> {
     let scalars = value
         .as_array()
         .map_or(std::slice::from_ref(value), Vec::as_slice);

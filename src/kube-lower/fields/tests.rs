@@ -90,7 +90,7 @@ fn the_table_names_only_what_exists_and_nothing_twice() {
 }
 
 #[test]
-fn every_refusal_says_what_to_do() {
+fn every_refusal_suggests_a_fix() {
     let rules = table::all().flat_map(|it| it.rules);
     for rule in rules.filter(|it| it.verdict == Verdict::Refused) {
         assert!(rule.why.contains("; "), "{}: {}", rule.fields, rule.why);
@@ -124,7 +124,7 @@ fn a_field_in_no_list_is_refused() {
 
 #[test]
 fn a_value_that_the_server_shows_can_be_sent_back() {
-    let site = |value, previous| Site {
+    let site = |value, previous| FieldContext {
         value,
         previous,
         parent: &Value::Null,

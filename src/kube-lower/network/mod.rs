@@ -2,7 +2,6 @@
 
 pub(crate) mod annotations;
 pub(crate) mod ingress;
-pub(crate) mod load_balancer;
 pub(crate) mod policy;
 mod routes;
 pub(crate) mod service;

@@ -74,7 +74,7 @@ impl Routes {
         self.0.iter().filter(|it| it.hidden_by.is_none())
     }
 
-    pub(super) fn lead_to(&self, service: &str) -> bool {
+    pub(super) fn targets_service(&self, service: &str) -> bool {
         self.served().any(|it| it.service == service)
     }
 

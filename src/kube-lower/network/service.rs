@@ -5,8 +5,9 @@ use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
 use serde_json::Value;
-use swarmr_kube_model::k8s::{self, checked};
-use swarmr_kube_model::{FieldError, Kind, Status};
+use swarmr_kube_model::k8s::checked;
+use swarmr_kube_model::{FieldError, Kind, Status, k8s};
+use swarmr_spec::kubernetes::load_balancer_name;
 use swarmr_spec::namespace::{DEFAULT, qualify};
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::selector::{LabelSelector, SelectorPort, SelectorServiceSpec};
@@ -15,11 +16,10 @@ use swarmr_spec::validate::validate_selector_service;
 use swarmr_state::objects::task_labels::SHORT_NAME_LABEL;
 use swarmr_state::{Op, SelectorService, State};
 
-use super::load_balancer;
 use super::routes::Routes;
 use crate::json::{changes, name_of, namespace_of, port, port_ref, protocol};
 use crate::lowering::Lowering;
-use crate::problems;
+use crate::{Lowered, problems};
 
 /// The Service in the default namespace through which pods reach the API.
 pub(crate) const API_SERVICE: &str = "kubernetes";
@@ -124,8 +124,8 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
             format!("the selector service {name} has this name; remove it, or choose another name");
         return Err(lowering.refused("metadata.name", why));
     }
-    let namesake = lowering.state.service_named(&name);
-    if existing.is_none() && namesake.is_some_and(|it| !it.spec.is_workload()) {
+    let same_name = lowering.state.service_named(&name);
+    if existing.is_none() && same_name.is_some_and(|it| !it.spec.is_workload()) {
         let why = format!(
             "the Swarm service {name} has this DNS name, by which pods reach it without a Service \
              once it is on the network kube; choose another name, as with kubectl expose --name"
@@ -141,7 +141,7 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
     if !problems.is_empty() {
         return Err(lowering.invalid(problems::by_prefix(&problems, &FIELDS)));
     }
-    load_balancer::write_both(lowering, service, spec);
+    write_service_and_balancer(lowering, service, spec);
     Ok(())
 }
 
@@ -273,7 +273,7 @@ pub(crate) fn remove(lowering: &mut Lowering<'_>) -> Result<(), Status> {
             "pods reach the cluster's API through this Service, so it cannot be deleted",
         ));
     }
-    let balancer = swarmr_spec::kubernetes::load_balancer_name(&lowering.namespace, &lowering.name);
+    let balancer = load_balancer_name(&lowering.namespace, &lowering.name);
     delete(lowering, balancer);
     delete(lowering, qualify(&lowering.namespace, &lowering.name));
     Ok(())
@@ -290,7 +290,7 @@ pub(super) fn update_routes(
         let Some(existing) = owned(lowering.state, &qualify(namespace, name)) else {
             continue;
         };
-        if existing.spec.routes.is_empty() && !routes.lead_to(name) {
+        if existing.spec.routes.is_empty() && !routes.targets_service(name) {
             continue;
         }
         let service = document.json();
@@ -304,8 +304,144 @@ pub(super) fn update_routes(
                 lowering.invalid(problems::by_prefix(&problems, &[("Routes", "spec.rules")]))
             );
         }
-        load_balancer::yield_to_routes(lowering, &service, &spec);
+        yield_to_routes(lowering, &service, &spec);
         put(lowering, spec);
     }
     Ok(())
+}
+
+/// Returns the balancer that a Service needs besides its selector service `main`.
+fn balancer(service: &Value, main: &SelectorServiceSpec) -> Option<SelectorServiceSpec> {
+    let spec = k8s::Service::new(service).spec();
+    if spec.type_() != "LoadBalancer" || !spec.load_balancer_class().unwrap_or_default().is_empty()
+    {
+        return None;
+    }
+    let mut balancer = SelectorServiceSpec {
+        name: load_balancer_name(namespace_of(service), name_of(service)),
+        address: None,
+        routes: Vec::new(),
+        ..main.clone()
+    };
+    for port in &mut balancer.ports {
+        let mut others = main.ports.iter();
+        let is_node_port =
+            others.any(|it| (it.protocol, it.published) == (port.protocol, Some(port.port)));
+        port.published = Some(port.port).filter(|_| !is_node_port);
+    }
+    Some(balancer)
+}
+
+fn published(spec: &SelectorServiceSpec) -> impl Iterator<Item = (Protocol, u16)> {
+    spec.ports
+        .iter()
+        .filter_map(|it| Some((it.protocol, it.published?)))
+}
+
+/// Explains why a balancer cannot have its ports once `main` is written.
+fn port_conflict(
+    state: &State,
+    balancer: &SelectorServiceSpec,
+    main: &SelectorServiceSpec,
+) -> Option<String> {
+    let routing = state.cluster().map(|it| it.spec.routing());
+    let routing = routing.filter(|_| !main.routes.is_empty());
+    let proxy_ports = Vec::from_iter(
+        routing
+            .into_iter()
+            .flat_map(|it| [it.http_port(), it.https_port()]),
+    );
+    published(balancer).find_map(|(protocol, port)| {
+        let holder = if protocol == Protocol::Tcp && proxy_ports.contains(&port) {
+            "the proxy, which serves the Ingresses".to_owned()
+        } else {
+            // The holder may be in a namespace that the client must not learn about.
+            port_holder(state, owned(state, &balancer.name), protocol, port)
+                .map(|_| "another service or by swarmr".to_owned())?
+        };
+        Some(format!("port {port}/{protocol} is in use by {holder}"))
+    })
+}
+
+fn report(lowering: &mut Lowering<'_>, service: &Value, port_conflict: &str) {
+    let name = name_of(service);
+    lowering.notice(format!(
+        "the load balancer of Service {name} is pending, because {port_conflict}; its cluster IP and node ports work meanwhile"
+    ));
+}
+
+/// Writes a Service's selector service `main`, and its balancer if the ports are free.
+pub(super) fn write_service_and_balancer(
+    lowering: &mut Lowering<'_>,
+    service: &Value,
+    main: SelectorServiceSpec,
+) {
+    let desired = balancer(service, &main);
+    let port_conflict = desired
+        .as_ref()
+        .and_then(|it| port_conflict(lowering.state, it, &main));
+    if let Some(port_conflict) = &port_conflict {
+        report(lowering, service, port_conflict);
+    }
+    let desired = desired.filter(|_| port_conflict.is_none());
+    if desired.is_none() {
+        delete(
+            lowering,
+            load_balancer_name(namespace_of(service), name_of(service)),
+        );
+    }
+    put(lowering, main);
+    if let Some(desired) = desired {
+        put(lowering, desired);
+    }
+}
+
+/// Removes a Service's balancer if the Service's own Ingress needs its ports.
+pub(super) fn yield_to_routes(
+    lowering: &mut Lowering<'_>,
+    service: &Value,
+    main: &SelectorServiceSpec,
+) {
+    let Some(balancer) = balancer(service, main) else {
+        return;
+    };
+    if let Some(port_conflict) = port_conflict(lowering.state, &balancer, main) {
+        report(lowering, service, &port_conflict);
+        delete(lowering, balancer.name);
+    }
+}
+
+/// Returns the writes that create the balancers whose ports have become free, oldest Service first.
+pub fn pending(state: &State, seed: u128) -> Vec<Lowered> {
+    let mut waiting = Vec::new();
+    for document in state.documents(Kind::Service.key(), None) {
+        let namespace = &document.key.namespace;
+        let name = &document.key.name;
+        // This runs often, so most documents are ruled out without parsing them.
+        let body = String::from_utf8_lossy(document.content.body.expose());
+        if body.contains("\"LoadBalancer\"")
+            && !document.content.deleting
+            && owned(state, &load_balancer_name(namespace, name)).is_none()
+            && let Some(main) = owned(state, &qualify(namespace, name))
+        {
+            waiting.push((document, &main.spec));
+        }
+    }
+    waiting.sort_by_key(|(document, _)| document.meta.created_at);
+    let mut taken = BTreeSet::new();
+    let lowered = waiting.into_iter().filter_map(|(document, main)| {
+        let service = document.json();
+        let balancer =
+            balancer(&service, main).filter(|it| port_conflict(state, it, main).is_none())?;
+        if published(&balancer).any(|it| taken.contains(&it)) {
+            return None;
+        }
+        taken.extend(published(&balancer));
+        let mut lowering = Lowering::new(state, Kind::Service.resource(), &service, seed);
+        lowering.guard(Kind::Service.key(), &document.key.namespace);
+        lowering.lowered.is_stored = false;
+        put(&mut lowering, balancer);
+        Some(lowering.lowered)
+    });
+    lowered.collect()
 }

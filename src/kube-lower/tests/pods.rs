@@ -225,7 +225,7 @@ fn a_projected_volume_combines_its_sources() {
     );
 }
 
-fn requiring(terms: Value) -> Value {
+fn with_required_affinity(terms: Value) -> Value {
     let required =
         json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}});
     pod(json!({"affinity": {"nodeAffinity": required}}), json!({}))
@@ -275,11 +275,13 @@ fn node_selection_becomes_constraints() {
         (json!([{}]), &["node.role notin (manager,worker)"]),
     ] {
         assert_eq!(
-            lowered(requiring(terms)).task_template.constraints(),
+            lowered(with_required_affinity(terms))
+                .task_template
+                .constraints(),
             expected
         );
     }
-    let either = requiring(json!([
+    let either = with_required_affinity(json!([
         term("zone", "In", &["a"]),
         term("disk", "In", &["ssd"])
     ]));

@@ -182,7 +182,7 @@ fn an_accounts_settings_apply_whichever_is_created_first() {
 }
 
 #[test]
-fn a_running_job_cannot_give_back_its_token() {
+fn token_of_a_running_job_cannot_be_removed() {
     let mut cluster = Cluster::new();
     let spec = pod(
         json!({"serviceAccountName": "robot", "restartPolicy": "Never"}),

@@ -74,12 +74,12 @@ pub fn missing_claims(state: &State) -> Vec<Value> {
     for (set, service) in live_sets(state) {
         let set = k8s::StatefulSet::new(&set);
         let ordinals = 0..service.spec.replicas().unwrap_or(0);
-        let wanted = ordinals.flat_map(|ordinal| {
+        let desired = ordinals.flat_map(|ordinal| {
             set.spec()
                 .volume_claim_templates()
                 .map(move |it| (it, ordinal))
         });
-        let absent = wanted.filter_map(|(template, ordinal)| {
+        let absent = desired.filter_map(|(template, ordinal)| {
             let name = format!("{}{ordinal}", prefix(set, template));
             let key = DocumentKey::new(
                 Kind::PersistentVolumeClaim.key(),

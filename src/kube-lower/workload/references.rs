@@ -42,7 +42,7 @@ pub(super) fn account(
 }
 
 /// Gives an account's settings to the workloads that use it.
-pub(crate) fn account_written(lowering: &mut Lowering<'_>) -> Result<(), Status> {
+pub(crate) fn on_account_write(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     let namespace = lowering.namespace.clone();
     let name = lowering.name.clone();
     for workload in stored(lowering, &TEMPLATED, &namespace) {
@@ -140,7 +140,7 @@ pub(super) fn apply_priority(
 }
 
 /// Gives a new class's priority to the workloads that already name it. Its value is immutable.
-pub(crate) fn priority_class_written(lowering: &mut Lowering<'_>) -> Result<(), Status> {
+pub(crate) fn on_priority_class_write(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     if lowering.stored().is_some() {
         return Ok(());
     }

@@ -55,7 +55,7 @@ pub(super) fn lower(
         references::account(lowering, subject, k8s::PodTemplateSpec::new(&parsed).spec())?;
     let kept = subject
         .service
-        .and_then(|it| lowered_before(lowering.state, it, &template));
+        .and_then(|it| previous_lowered_spec(lowering.state, it, &template));
     // The pods of a Job or a Pod cannot be replaced to follow a change of their account.
     let is_final = matches!(subject.kind, WorkloadKind::Job | WorkloadKind::Pod);
     let kept =
@@ -111,7 +111,7 @@ fn newest_revision(service: &Service) -> u64 {
 
 /// Finds the template's lowered form in the current spec, or in one that pods still run, so that
 /// undoing a rollout keeps those pods.
-fn lowered_before<'a>(
+fn previous_lowered_spec<'a>(
     state: &State,
     service: &'a Service,
     template: &str,

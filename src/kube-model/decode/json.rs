@@ -7,18 +7,18 @@ use serde_json::Value;
 use serde_json::map::Entry;
 
 use super::DecodeError;
-use super::{Decoded, MAX_DEPTH, MAX_DUPLICATES, Parts, too_deep};
+use super::{DecodeBudget, Decoded, MAX_DEPTH, MAX_DUPLICATES, too_deep};
 use crate::json::{Object, Path, number};
 
 pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
-    decode_nested(bytes, 0, &Parts::default())
+    decode_nested(bytes, 0, &DecodeBudget::default())
 }
 
 /// Decodes JSON that will be placed `depth` levels down in another value.
 pub(super) fn decode_nested(
     bytes: &[u8],
     depth: usize,
-    parts: &Parts,
+    parts: &DecodeBudget,
 ) -> Result<Decoded, DecodeError> {
     let mut duplicates = Vec::new();
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
@@ -36,7 +36,7 @@ pub(super) fn decode_nested(
 struct Reader<'a> {
     path: &'a Path<'a>,
     depth: usize,
-    parts: &'a Parts,
+    parts: &'a DecodeBudget,
     duplicates: &'a mut Vec<String>,
 }
 

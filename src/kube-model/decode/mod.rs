@@ -86,9 +86,9 @@ fn malformed(why: impl Into<Cow<'static, str>>) -> DecodeError {
 
 /// Ends one attempt to decode a body once its structure alone exceeds a request's budget.
 #[derive(Default)]
-struct Parts(Budget);
+struct DecodeBudget(Budget);
 
-impl Parts {
+impl DecodeBudget {
     fn add_item(&self) -> Result<(), BudgetExceeded> {
         self.0.charge_bytes(ITEM_BYTES)
     }

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use swarmr_spec::Timestamp;
 
+use super::{DecodeBudget, Decoded, MAX_DEPTH, json, too_deep};
 use super::{DecodeError, malformed};
-use super::{Decoded, MAX_DEPTH, Parts, json, too_deep};
 use crate::json::{Object, Path, is_zero, number, set};
 use crate::schema::{Alternative, Node, Presence, Schema, Struct, Type};
 use crate::time;
@@ -126,12 +126,12 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decoded> {
         ))
     })?;
     let mut object = Object::new();
-    let place = Place {
+    let context = DecodeContext {
         path: &Path::Root,
         depth: 0,
-        parts: &Parts::default(),
+        parts: &DecodeBudget::default(),
     };
-    place.read_fields(definition, 0, envelope.delimited_field(2)?, &mut object)?;
+    context.read_fields(definition, 0, envelope.delimited_field(2)?, &mut object)?;
     set(&mut object, "apiVersion", api_version);
     set(&mut object, "kind", kind);
     Ok(Decoded {
@@ -142,18 +142,18 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decoded> {
 
 /// The position of the value that is being read.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct DecodeContext<'a> {
     path: &'a Path<'a>,
     depth: usize,
-    parts: &'a Parts,
+    parts: &'a DecodeBudget,
 }
 
-impl<'p> Place<'p> {
-    fn child<'a>(self, path: &'a Path<'a>) -> Place<'a>
+impl<'p> DecodeContext<'p> {
+    fn child<'a>(self, path: &'a Path<'a>) -> DecodeContext<'a>
     where
         'p: 'a,
     {
-        Place {
+        DecodeContext {
             path,
             depth: self.depth + 1,
             parts: self.parts,
@@ -191,14 +191,14 @@ impl<'p> Place<'p> {
                 self.parts.add_entry(&field.name, object.len())?;
             }
             let path = Path::Field(self.path, &field.name);
-            let place = self.child(&path);
+            let context = self.child(&path);
             let node = &field.node;
             if let Type::List(_) | Type::Map(_) = node.value_type {
                 let collection = object.entry(&*field.name).or_insert(Value::Null);
-                place.append(node, wire, collection)?;
+                context.append(node, wire, collection)?;
                 continue;
             }
-            let value = place.read(node, wire)?;
+            let value = context.read(node, wire)?;
             let is_unset = field.presence == Presence::OmitEmpty && is_zero(&value);
             if !is_unset && !value.is_null() {
                 set(object, &field.name, value);
@@ -232,16 +232,16 @@ impl<'p> Place<'p> {
             _ => Vec::new(),
         };
         let path = Path::Index(self.path, items.len());
-        let place = self.child(&path);
+        let context = self.child(&path);
         match (&item.value_type, wire) {
             (Type::Int32 | Type::Int64, Wire::Delimited(packed)) => {
                 let mut input = Input(packed);
                 while !input.0.is_empty() {
                     self.parts.add_item()?;
-                    items.push(place.read(item, Wire::Varint(place.locate(input.varint())?))?);
+                    items.push(context.read(item, Wire::Varint(context.locate(input.varint())?))?);
                 }
             }
-            _ => items.push(place.read(item, wire)?),
+            _ => items.push(context.read(item, wire)?),
         }
         *list = Value::Array(items);
         Ok(self.parts.add_item()?)
@@ -293,7 +293,7 @@ impl<'p> Place<'p> {
     }
 }
 
-fn read_scalar(scalar: &Type, wire: Wire<'_>, place: Place<'_>) -> Result<Value> {
+fn read_scalar(scalar: &Type, wire: Wire<'_>, context: DecodeContext<'_>) -> Result<Value> {
     Ok(match scalar {
         Type::Bool => (wire.integer()? != 0).into(),
         Type::Int32 => (wire.integer()? as i32).into(),
@@ -332,7 +332,7 @@ fn read_scalar(scalar: &Type, wire: Wire<'_>, place: Place<'_>) -> Result<Value>
         }
         Type::Any => match wire.delimited_field(1)?.bytes()? {
             [] => Value::Null,
-            raw => json::decode_nested(raw, place.depth, place.parts)?.value,
+            raw => json::decode_nested(raw, context.depth, context.parts)?.value,
         },
         _ => wire.text()?.into(),
     })

@@ -7,8 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 use serde_json::Value;
 
+use super::{DecodeBudget, Decoded, MAX_DEPTH, MAX_DUPLICATES, too_deep};
 use super::{DecodeError, malformed};
-use super::{Decoded, MAX_DEPTH, MAX_DUPLICATES, Parts, too_deep};
 use crate::json::{Object, Path, number};
 
 /// The memory that the copies for anchors and aliases may take, in bytes.
@@ -24,7 +24,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
         }),
         anchors: BTreeMap::new(),
         copied: 0,
-        parts: Parts::default(),
+        parts: DecodeBudget::default(),
         duplicates: Vec::new(),
     };
     let value = reader
@@ -38,7 +38,7 @@ struct Reader<I> {
     events: I,
     anchors: BTreeMap<usize, Value>,
     copied: usize,
-    parts: Parts,
+    parts: DecodeBudget,
     duplicates: Vec<String>,
 }
 

@@ -140,7 +140,7 @@ fn compare_causes(status: &Status, answer: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn writes_get_the_answers_of_the_reference() {
+fn write_responses_match_kubernetes() {
     let mut lines = include_str!("writes.txt").lines().peekable();
     let mut registry = Registry::default();
     let mut sent = Value::Null;

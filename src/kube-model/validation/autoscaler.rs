@@ -1,6 +1,6 @@
 //! Validation of HorizontalPodAutoscalers.
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::names;
 use crate::json::entries;
 use crate::quantity::Quantity;
@@ -14,7 +14,7 @@ const SOURCES: [(&str, &str); 5] = [
     ("Resource", "resource"),
 ];
 
-pub(super) fn spec(spec: At<'_, '_>) {
+pub(super) fn spec(spec: Cursor<'_, '_>) {
     let least = spec.get("minReplicas");
     let most = spec.get("maxReplicas");
     least.at_least(1, "must be greater than or equal to 1");
@@ -36,12 +36,12 @@ pub(super) fn spec(spec: At<'_, '_>) {
     }
 }
 
-fn reference(reference: At<'_, '_>) {
+fn reference(reference: Cursor<'_, '_>) {
     reference.get("kind").check_required(names::path_segment);
     reference.get("name").check_required(names::path_segment);
 }
 
-fn metric(metric: At<'_, '_>) {
+fn metric(metric: Cursor<'_, '_>) {
     let kind = metric.get("type");
     kind.require_with("must specify a metric source type");
     kind.one_of(&SOURCES.map(|(kind, _)| kind));
@@ -57,7 +57,7 @@ fn metric(metric: At<'_, '_>) {
     }
 }
 
-fn metric_source(kind: &str, source: At<'_, '_>) {
+fn metric_source(kind: &str, source: Cursor<'_, '_>) {
     let target = source.get("target");
     let is_resource = kind.ends_with("Resource");
     if is_resource {
@@ -111,8 +111,8 @@ fn metric_source(kind: &str, source: At<'_, '_>) {
     }
 }
 
-fn rules(rules: At<'_, '_>) {
-    let at_most = |at: At<'_, '_>, most: i64| {
+fn rules(rules: Cursor<'_, '_>) {
+    let at_most = |at: Cursor<'_, '_>, most: i64| {
         if at.integer() > Some(most) {
             at.invalid(&format!("must be less than or equal to {most}"));
         }

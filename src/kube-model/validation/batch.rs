@@ -2,14 +2,14 @@
 
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{pod, workload};
 use crate::json::{entries, same_except, text};
 
 const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
 const MAX_INDEXES: i64 = 100_000;
 
-pub(super) fn job(job: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn job(job: Cursor<'_, '_>, old: Option<&Value>) {
     let spec = job.get("spec");
     if old.is_none() && spec.value["manualSelector"] != true {
         generated_labels(job);
@@ -22,7 +22,7 @@ pub(super) fn job(job: At<'_, '_>, old: Option<&Value>) {
     }
 }
 
-fn generated_labels(job: At<'_, '_>) {
+fn generated_labels(job: Cursor<'_, '_>) {
     let name = &job.value["metadata"]["name"];
     let uid = &job.value["metadata"]["uid"];
     for (key, label) in job.get("spec.template.metadata.labels").entries() {
@@ -46,7 +46,7 @@ fn generated_labels(job: At<'_, '_>) {
     }
 }
 
-fn job_spec(spec: At<'_, '_>) {
+fn job_spec(spec: Cursor<'_, '_>) {
     spec.all_non_negative(&[
         "parallelism",
         "completions",
@@ -84,7 +84,7 @@ fn job_spec(spec: At<'_, '_>) {
     }
 }
 
-fn update(spec: At<'_, '_>, old_job: &Value) {
+fn update(spec: Cursor<'_, '_>, old_job: &Value) {
     let new = spec.value;
     let old = &old_job["spec"];
     if new["completionMode"] != "Indexed" {
@@ -115,7 +115,7 @@ fn update(spec: At<'_, '_>, old_job: &Value) {
     spec.immutable(old, &fixed);
 }
 
-pub(super) fn cron_job(cron_job: At<'_, '_>) {
+pub(super) fn cron_job(cron_job: Cursor<'_, '_>) {
     let spec = cron_job.get("spec");
     let schedule = spec.get("schedule");
     let zone = spec.get("timeZone");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{names, resources};
 use crate::FieldError;
 use crate::json::text;
@@ -28,7 +28,7 @@ pub(super) const FILE_FIELDS: &[&str] = &[
     "metadata.uid",
 ];
 
-pub(super) fn containers(spec: At<'_, '_>, volumes: &BTreeSet<&str>) {
+pub(super) fn containers(spec: Cursor<'_, '_>, volumes: &BTreeSet<&str>) {
     spec.get("containers").require();
     let mut seen = BTreeSet::new();
     let mut host_ports = BTreeSet::new();
@@ -65,7 +65,7 @@ pub(super) fn containers(spec: At<'_, '_>, volumes: &BTreeSet<&str>) {
     }
 }
 
-fn ports(container: At<'_, '_>, has_host_network: bool, host_ports: &mut BTreeSet<String>) {
+fn ports(container: Cursor<'_, '_>, has_host_network: bool, host_ports: &mut BTreeSet<String>) {
     let mut seen = BTreeSet::new();
     for port in container.get("ports").items() {
         let number = port.get("containerPort");
@@ -93,7 +93,7 @@ fn ports(container: At<'_, '_>, has_host_network: bool, host_ports: &mut BTreeSe
     }
 }
 
-fn variables(container: At<'_, '_>) {
+fn variables(container: Cursor<'_, '_>) {
     for variable in container.get("env").items() {
         variable.get("name").check_required(names::variable_name);
         let Some(source) = variable.optional("valueFrom") else {
@@ -133,7 +133,7 @@ fn variables(container: At<'_, '_>) {
 }
 
 /// Checks a reference of the downward API to a field of the pod.
-pub(super) fn field_reference(reference: At<'_, '_>, supported: &[&str]) {
+pub(super) fn field_reference(reference: Cursor<'_, '_>, supported: &[&str]) {
     let path = reference.get("fieldPath");
     if !reference.is_set() || !path.require() {
         return;
@@ -162,7 +162,7 @@ pub(super) fn field_reference(reference: At<'_, '_>, supported: &[&str]) {
 }
 
 /// Checks a reference of the downward API to a container's request or limit.
-pub(super) fn resource_reference(reference: At<'_, '_>) {
+pub(super) fn resource_reference(reference: Cursor<'_, '_>) {
     let resource = reference.get("resource");
     let divisor = reference.get("divisor");
     if !reference.is_set() || !resource.require() {
@@ -189,7 +189,7 @@ pub(super) fn resource_reference(reference: At<'_, '_>) {
     divisor.invalid_as(resource.text(), &why);
 }
 
-fn mounts(container: At<'_, '_>, volumes: &BTreeSet<&str>) {
+fn mounts(container: Cursor<'_, '_>, volumes: &BTreeSet<&str>) {
     let list = container.get("volumeMounts");
     let mut paths = BTreeSet::new();
     let is_privileged = container.value["securityContext"]["privileged"] == true;
@@ -223,7 +223,7 @@ fn mounts(container: At<'_, '_>, volumes: &BTreeSet<&str>) {
     }
 }
 
-fn hooks_and_probes(container: At<'_, '_>) {
+fn hooks_and_probes(container: Cursor<'_, '_>) {
     for name in ["lifecycle.postStart", "lifecycle.preStop"] {
         container.optional(name).into_iter().for_each(handler);
     }
@@ -251,7 +251,7 @@ fn hooks_and_probes(container: At<'_, '_>) {
     }
 }
 
-fn handler(handler: At<'_, '_>) {
+fn handler(handler: Cursor<'_, '_>) {
     let types = ["exec", "httpGet", "tcpSocket", "grpc", "sleep"];
     let Some(name) = handler.first_of(&types, "handler type") else {
         return handler.required("must specify a handler type");
@@ -268,7 +268,7 @@ fn handler(handler: At<'_, '_>) {
     }
 }
 
-fn security_context(context: At<'_, '_>) {
+fn security_context(context: Cursor<'_, '_>) {
     identity_and_profiles(context);
     if context.value["allowPrivilegeEscalation"] != false {
         return;
@@ -284,7 +284,7 @@ fn security_context(context: At<'_, '_>) {
 }
 
 /// Checks the fields that the security contexts of pods and containers share.
-pub(super) fn identity_and_profiles(context: At<'_, '_>) {
+pub(super) fn identity_and_profiles(context: Cursor<'_, '_>) {
     for name in ["runAsUser", "runAsGroup"] {
         context.get(name).between(0, i32::MAX.into());
     }

@@ -14,24 +14,24 @@ use crate::status::MAX_CAUSES;
 
 /// A value, which is null if it is absent, with its path and the list that collects errors.
 #[derive(Clone, Copy)]
-pub(super) struct At<'v, 'p> {
+pub(super) struct Cursor<'v, 'p> {
     pub value: &'v Value,
     pub path: Path<'p>,
     pub errors: &'p RefCell<Vec<FieldError>>,
     pub budget: &'p Budget,
 }
 
-impl<'v> At<'v, '_> {
+impl<'v> Cursor<'v, '_> {
     /// Moves to a field, or along a dotted path.
-    pub(super) fn get<'p>(&'p self, path: &'p str) -> At<'v, 'p> {
+    pub(super) fn get<'p>(&'p self, path: &'p str) -> Cursor<'v, 'p> {
         self.named(path, lookup(self.value, path))
     }
 
     /// Moves to a value that errors report under another name than its own.
-    pub(super) fn named<'w, 'p>(&'p self, name: &'p str, value: &'w Value) -> At<'w, 'p> {
+    pub(super) fn named<'w, 'p>(&'p self, name: &'p str, value: &'w Value) -> Cursor<'w, 'p> {
         let path = Path::Field(&self.path, name);
         let errors = self.errors;
-        At {
+        Cursor {
             value,
             path,
             errors,
@@ -40,10 +40,10 @@ impl<'v> At<'v, '_> {
     }
 
     /// Returns the same position with another value.
-    pub(super) fn with<'w>(&self, value: &'w Value) -> At<'w, '_> {
+    pub(super) fn with<'w>(&self, value: &'w Value) -> Cursor<'w, '_> {
         let path = self.path;
         let errors = self.errors;
-        At {
+        Cursor {
             value,
             path,
             errors,
@@ -51,15 +51,15 @@ impl<'v> At<'v, '_> {
         }
     }
 
-    pub(super) fn optional<'p>(&'p self, path: &'p str) -> Option<At<'v, 'p>> {
-        Some(self.get(path)).filter(At::is_set)
+    pub(super) fn optional<'p>(&'p self, path: &'p str) -> Option<Cursor<'v, 'p>> {
+        Some(self.get(path)).filter(Cursor::is_set)
     }
 
-    pub(super) fn items(&self) -> impl Iterator<Item = At<'v, '_>> {
+    pub(super) fn items(&self) -> impl Iterator<Item = Cursor<'v, '_>> {
         items(self.value)
             .iter()
             .enumerate()
-            .map(|(index, value)| At {
+            .map(|(index, value)| Cursor {
                 value,
                 path: Path::Index(&self.path, index),
                 errors: self.errors,
@@ -68,14 +68,14 @@ impl<'v> At<'v, '_> {
     }
 
     /// Returns the entries of a map, with paths of the form `map[key]`.
-    pub(super) fn entries<'p>(&'p self) -> impl Iterator<Item = (&'v str, At<'v, 'p>)>
+    pub(super) fn entries<'p>(&'p self) -> impl Iterator<Item = (&'v str, Cursor<'v, 'p>)>
     where
         'v: 'p,
     {
         entries(self.value).map(|(key, value)| {
             let path = Path::Key(&self.path, key);
             let errors = self.errors;
-            let at = At {
+            let at = Cursor {
                 value,
                 path,
                 errors,

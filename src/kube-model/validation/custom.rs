@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use regex_lite::Regex;
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{metadata, names};
 use crate::custom::{EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, pattern, property};
 use crate::json::{Object, entries, items, text};
@@ -17,7 +17,7 @@ use crate::{FieldError, Resource, time};
 /// The steps that checking one value against one schema takes, without its lists.
 const STEPS_PER_CHECK: usize = 16;
 
-pub(super) fn resource(root: At<'_, '_>, resource: &Resource) {
+pub(super) fn resource(root: Cursor<'_, '_>, resource: &Resource) {
     let Some(custom) = &resource.custom else {
         return;
     };
@@ -51,7 +51,7 @@ fn type_of(value: &Value) -> &'static str {
     }
 }
 
-fn wrong_type(at: At<'_, '_>, expected: &str, found: &str) {
+fn wrong_type(at: Cursor<'_, '_>, expected: &str, found: &str) {
     at.report(|path| {
         let detail = format!("{path} in body must be of type {expected}: {found:?}");
         FieldError {
@@ -61,7 +61,7 @@ fn wrong_type(at: At<'_, '_>, expected: &str, found: &str) {
     });
 }
 
-fn should(at: At<'_, '_>, rule: &str) {
+fn report_violation(at: Cursor<'_, '_>, rule: &str) {
     at.report(|path| {
         let detail = format!("{path} in body should {rule}");
         FieldError::invalid(path, at.value, detail)
@@ -73,7 +73,7 @@ fn bound(schema: &Value, name: &str) -> Option<usize> {
 }
 
 impl<'s> Validator<'s> {
-    pub(super) fn check(&mut self, schema: &'s Value, at: At<'_, '_>) {
+    pub(super) fn check(&mut self, schema: &'s Value, at: Cursor<'_, '_>) {
         let lists = ["enum", "required"].map(|name| items(&schema[name]).len());
         let size = at.text().len() / 16 + at.value.as_object().map_or(0, Object::len);
         if at
@@ -116,13 +116,13 @@ impl<'s> Validator<'s> {
         self.combinations(schema, at);
     }
 
-    fn string(&mut self, schema: &'s Value, at: At<'_, '_>) {
+    fn string(&mut self, schema: &'s Value, at: Cursor<'_, '_>) {
         let length = at.text().chars().count();
         if let Some(most) = bound(schema, "maxLength").filter(|it| length > *it) {
             return at.too_long(most);
         }
         if let Some(least) = bound(schema, "minLength").filter(|it| length < *it) {
-            return should(at, &format!("be at least {least} chars long"));
+            return report_violation(at, &format!("be at least {least} chars long"));
         }
         if let Some(source) = schema["pattern"].as_str() {
             // A match takes up to one step for each character of the pattern and of the text.
@@ -137,7 +137,7 @@ impl<'s> Validator<'s> {
                 (pattern::compile(source).ok()).filter(|_| !pattern::is_unsupported(source))
             });
             if compiled.as_ref().is_some_and(|it| !it.is_match(at.text())) {
-                should(at, &format!("match '{source}'"));
+                report_violation(at, &format!("match '{source}'"));
             }
         }
         let format = text(&schema["format"]);
@@ -146,12 +146,12 @@ impl<'s> Validator<'s> {
         }
     }
 
-    fn list(&mut self, schema: &'s Value, at: At<'_, '_>) {
+    fn list(&mut self, schema: &'s Value, at: Cursor<'_, '_>) {
         if let Some(item) = schema.get("items") {
             at.items().for_each(|it| self.check(item, it));
         }
         if let Some(least) = bound(schema, "minItems").filter(|it| at.count() < *it) {
-            should(
+            report_violation(
                 at.with(&at.count().into()),
                 &format!("have at least {least} items"),
             );
@@ -172,10 +172,10 @@ impl<'s> Validator<'s> {
         }
     }
 
-    fn object(&mut self, schema: &'s Value, at: At<'_, '_>) {
+    fn object(&mut self, schema: &'s Value, at: Cursor<'_, '_>) {
         let count = entries(at.value).count();
         if let Some(least) = bound(schema, "minProperties").filter(|it| count < *it) {
-            should(
+            report_violation(
                 at.with(&count.into()),
                 &format!("have at least {least} properties"),
             );
@@ -203,7 +203,7 @@ impl<'s> Validator<'s> {
         }
     }
 
-    fn combinations(&mut self, schema: &'s Value, at: At<'_, '_>) {
+    fn combinations(&mut self, schema: &'s Value, at: Cursor<'_, '_>) {
         for part in items(&schema["allOf"]) {
             self.check(part, at);
         }
@@ -224,9 +224,9 @@ impl<'s> Validator<'s> {
         }
     }
 
-    fn accepts(&mut self, schema: &'s Value, at: At<'_, '_>) -> bool {
+    fn accepts(&mut self, schema: &'s Value, at: Cursor<'_, '_>) -> bool {
         let errors = RefCell::default();
-        let trial = At {
+        let trial = Cursor {
             errors: &errors,
             ..at
         };
@@ -235,7 +235,7 @@ impl<'s> Validator<'s> {
     }
 }
 
-fn number(schema: &Value, at: At<'_, '_>) {
+fn number(schema: &Value, at: Cursor<'_, '_>) {
     let value = at.value.as_f64().unwrap_or_default();
     for (name, exclusive, relation, sign) in [
         ("minimum", "exclusiveMinimum", "greater than", -1.0),
@@ -245,19 +245,19 @@ fn number(schema: &Value, at: At<'_, '_>) {
             continue;
         };
         if schema[exclusive] == true && excess >= 0.0 {
-            should(at, &format!("be {relation} {}", schema[name]));
+            report_violation(at, &format!("be {relation} {}", schema[name]));
         } else if excess > 0.0 {
-            should(at, &format!("be {relation} or equal to {}", schema[name]));
+            report_violation(at, &format!("be {relation} or equal to {}", schema[name]));
         }
     }
     if let Some(factor) = schema["multipleOf"].as_f64() {
         let times = value / factor;
         if (times - times.round()).abs() > 1e-9 {
-            should(at, &format!("be a multiple of {}", schema["multipleOf"]));
+            report_violation(at, &format!("be a multiple of {}", schema["multipleOf"]));
         }
     }
     if schema["format"] == "int32" && at.integer().is_some_and(|it| i32::try_from(it).is_err()) {
-        should(at, "fit in 32 bits (format int32)");
+        report_violation(at, "fit in 32 bits (format int32)");
     }
 }
 

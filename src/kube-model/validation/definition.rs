@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{names, structural};
 use crate::custom::property;
 use crate::json::text;
@@ -12,7 +12,7 @@ use crate::registry::is_built_in_group;
 
 const APPROVAL: &str = "api-approved.kubernetes.io";
 
-pub(super) fn definition(definition: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn definition(definition: Cursor<'_, '_>, old: Option<&Value>) {
     let spec = definition.get("spec");
     let name = definition.get("metadata.name");
     let group = spec.get("group");
@@ -69,7 +69,7 @@ pub(super) fn definition(definition: At<'_, '_>, old: Option<&Value>) {
     }
 }
 
-fn resource_names(all: At<'_, '_>) {
+fn resource_names(all: Cursor<'_, '_>) {
     for name in ["plural", "singular"] {
         all.get(name).check_required(names::dns_1035_label);
     }
@@ -91,7 +91,7 @@ fn resource_names(all: At<'_, '_>) {
     }
 }
 
-fn versions(list: At<'_, '_>) {
+fn versions(list: Cursor<'_, '_>) {
     let mut seen = BTreeSet::new();
     for version in list.items() {
         version.get("name").check(names::dns_1035_label);
@@ -136,7 +136,7 @@ fn versions(list: At<'_, '_>) {
     }
 }
 
-fn scale_paths(scale: At<'_, '_>) {
+fn scale_paths(scale: Cursor<'_, '_>) {
     for (name, parent) in [
         ("specReplicasPath", ".spec"),
         ("statusReplicasPath", ".status"),
@@ -155,7 +155,7 @@ fn scale_paths(scale: At<'_, '_>) {
     }
 }
 
-fn column(column: At<'_, '_>) {
+fn column(column: Cursor<'_, '_>) {
     column.get("name").require();
     let kind = column.get("type");
     let types = "boolean,date,integer,number,string";
@@ -168,7 +168,7 @@ fn column(column: At<'_, '_>) {
     }
 }
 
-fn selectable_field(path: At<'_, '_>, schema: &Value) {
+fn selectable_field(path: Cursor<'_, '_>, schema: &Value) {
     let names = path.text().strip_prefix('.').map(|it| it.split('.'));
     match names.and_then(|mut names| names.try_fold(schema, property)) {
         None => path.invalid("is an invalid path: does not refer to a valid field"),

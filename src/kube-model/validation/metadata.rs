@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::names::{self, Rule};
 use crate::json::{entries, items, text};
 use crate::{Kind, Resource};
@@ -24,7 +24,7 @@ fn name_rule(resource: &Resource) -> Rule {
     }
 }
 
-pub(super) fn object_meta(meta: At<'_, '_>, resource: &Resource, current: Option<&Value>) {
+pub(super) fn object_meta(meta: Cursor<'_, '_>, resource: &Resource, current: Option<&Value>) {
     let old = current.map(|it| &it["metadata"]);
     if old.is_none() {
         let rule = name_rule(resource);
@@ -52,14 +52,14 @@ pub(super) fn object_meta(meta: At<'_, '_>, resource: &Resource, current: Option
     finalizers(meta.get("finalizers"), resource, old);
 }
 
-pub(super) fn labels(labels: At<'_, '_>) {
+pub(super) fn labels(labels: Cursor<'_, '_>) {
     for (key, value) in entries(labels.value) {
         labels.check_text(key, names::qualified_name);
         labels.check_text(text(value), names::label_value);
     }
 }
 
-pub(super) fn annotations(annotations: At<'_, '_>) {
+pub(super) fn annotations(annotations: Cursor<'_, '_>) {
     let mut size = 0;
     for (key, value) in entries(annotations.value) {
         annotations.check_text(key, |key| names::qualified_name(&key.to_ascii_lowercase()));
@@ -70,7 +70,7 @@ pub(super) fn annotations(annotations: At<'_, '_>) {
     }
 }
 
-fn owners(owners: At<'_, '_>) {
+fn owners(owners: Cursor<'_, '_>) {
     let mut controller = None;
     for owner in items(owners.value) {
         let at = owners.with(owner);
@@ -92,7 +92,7 @@ fn owners(owners: At<'_, '_>) {
     }
 }
 
-fn finalizers(list: At<'_, '_>, resource: &Resource, old: Option<&Value>) {
+fn finalizers(list: Cursor<'_, '_>, resource: &Resource, old: Option<&Value>) {
     let has = |name: &str| items(list.value).iter().any(|it| it == name);
     let is_strict = !matches!(resource.kind, Kind::Custom | Kind::CustomResourceDefinition);
     for finalizer in list.items() {
@@ -121,7 +121,7 @@ fn finalizers(list: At<'_, '_>, resource: &Resource, old: Option<&Value>) {
     }
 }
 
-pub(super) fn selector(selector: At<'_, '_>) {
+pub(super) fn selector(selector: Cursor<'_, '_>) {
     labels(selector.get("matchLabels"));
     for expression in selector.get("matchExpressions").items() {
         let operator = expression.get("operator");
@@ -135,7 +135,7 @@ pub(super) fn selector(selector: At<'_, '_>) {
 }
 
 /// Checks the values of `In`, `NotIn`, `Exists` and `DoesNotExist`. Returns false for other operators.
-pub(super) fn set_operator(operator: &str, values: At<'_, '_>) -> bool {
+pub(super) fn set_operator(operator: &str, values: Cursor<'_, '_>) -> bool {
     match operator {
         "In" | "NotIn" => {
             values.require_with("must be specified when `operator` is 'In' or 'NotIn'");

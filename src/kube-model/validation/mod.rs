@@ -24,7 +24,7 @@ use std::cell::RefCell;
 use serde_json::Value;
 use swarmr_spec::budget::Budget;
 
-use self::cursor::At;
+use self::cursor::Cursor;
 use crate::json::{Path, entries};
 use crate::schema::{Node, Type};
 use crate::status::MAX_CAUSES;
@@ -72,7 +72,7 @@ fn check(
         return check(resource.kind.resource(), &stored, current, budget);
     }
     let errors = RefCell::default();
-    let root = At {
+    let root = Cursor {
         value: object,
         path: Path::Root,
         errors: &errors,
@@ -141,8 +141,8 @@ fn check(
 }
 
 /// Checks the enumerations of the schema table, except where there already is an error.
-fn enumerations(at: At<'_, '_>, node: &Node) {
-    let check = |at: At<'_, '_>, choices: &str| {
+fn enumerations(at: Cursor<'_, '_>, node: &Node) {
+    let check = |at: Cursor<'_, '_>, choices: &str| {
         if at.text().is_empty() || choices.split(',').any(|it| it == at.text()) {
             return;
         }

@@ -18,7 +18,7 @@ fn problems(text: &str, limit: usize, is_valid: bool, why: impl FnOnce() -> Stri
     too_long.into_iter().chain((!is_valid).then(why)).collect()
 }
 
-fn unless(is_valid: bool, why: &str) -> Vec<String> {
+fn error_unless(is_valid: bool, why: &str) -> Vec<String> {
     Vec::from_iter((!is_valid).then(|| why.to_owned()))
 }
 
@@ -116,11 +116,11 @@ pub(crate) fn qualified_name(text: &str) -> Vec<String> {
                 syntax()
             )];
         }
-        Some(("", name)) => (unless(false, "must be non-empty"), name),
+        Some(("", name)) => (error_unless(false, "must be non-empty"), name),
         Some((prefix, name)) => (subdomain(prefix), name),
         None => (Vec::new(), text),
     };
-    let empty = unless(!name.is_empty(), "must be non-empty").into_iter();
+    let empty = error_unless(!name.is_empty(), "must be non-empty").into_iter();
     let name = empty.chain(problems(name, 63, is_name_part(name), syntax));
     (prefix.iter().map(|it| format!("prefix part {it}")))
         .chain(name.map(|it| format!("name part {it}")))
@@ -148,7 +148,10 @@ pub(crate) fn data_key(text: &str) -> Vec<String> {
     });
     match text {
         "." | ".." => found.push(format!("must not be '{text}'")),
-        _ => found.extend(unless(!text.starts_with(".."), "must not start with '..'")),
+        _ => found.extend(error_unless(
+            !text.starts_with(".."),
+            "must not start with '..'",
+        )),
     }
     found
 }
@@ -159,7 +162,7 @@ pub(crate) fn variable_name(text: &str) -> Vec<String> {
         .all(|it| matches!(it, b' '..=b'~') && it != b'=');
     let why = "a valid environment variable name must consist only of printable ASCII characters \
                other than '='";
-    unless(is_valid, why)
+    error_unless(is_valid, why)
 }
 
 pub(crate) fn port_name(text: &str) -> Vec<String> {
@@ -183,7 +186,7 @@ pub(crate) fn port_name(text: &str) -> Vec<String> {
     Vec::from_iter(
         rules
             .into_iter()
-            .flat_map(|(holds, why)| unless(holds, why)),
+            .flat_map(|(holds, why)| error_unless(holds, why)),
     )
 }
 
@@ -216,7 +219,7 @@ pub(crate) fn path_segment(text: &str) -> Vec<String> {
 }
 
 pub(crate) fn no_backsteps(text: &str) -> Vec<String> {
-    unless(
+    error_unless(
         text.split('/').all(|it| it != ".."),
         "must not contain '..'",
     )
@@ -224,7 +227,7 @@ pub(crate) fn no_backsteps(text: &str) -> Vec<String> {
 
 /// Accepts a path that stays inside the directory that it is relative to.
 pub(crate) fn relative_path(text: &str) -> Vec<String> {
-    let absolute = unless(!text.starts_with('/'), "must be a relative path");
+    let absolute = error_unless(!text.starts_with('/'), "must be a relative path");
     [absolute, no_backsteps(text)].concat()
 }
 
@@ -233,19 +236,19 @@ pub(crate) fn file_path(text: &str) -> Vec<String> {
     let is_reserved = text.starts_with("..") && !text.starts_with("../");
     [
         relative_path(text),
-        unless(!is_reserved, "must not start with '..'"),
+        error_unless(!is_reserved, "must not start with '..'"),
     ]
     .concat()
 }
 
 pub(crate) fn ip(text: &str) -> Vec<String> {
     let why = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
-    unless(text.parse::<IpAddr>().is_ok(), why)
+    error_unless(text.parse::<IpAddr>().is_ok(), why)
 }
 
 pub(crate) fn cidr(text: &str) -> Vec<String> {
     let why = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
-    unless(text.parse::<ipnet::IpNet>().is_ok(), why)
+    error_unless(text.parse::<ipnet::IpNet>().is_ok(), why)
 }
 
 /// Accepts an address that traffic for a Service can be sent to.

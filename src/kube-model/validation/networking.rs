@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{metadata, names};
 use crate::json::entries;
 
-pub(super) fn ingress(ingress: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn ingress(ingress: Cursor<'_, '_>, old: Option<&Value>) {
     let spec = ingress.get("spec");
     if !spec.has("rules") && !spec.has("defaultBackend") {
         let why = "either `defaultBackend` or `rules` must be specified";
@@ -45,7 +45,7 @@ pub(super) fn ingress(ingress: At<'_, '_>, old: Option<&Value>) {
     }
 }
 
-fn route(route: At<'_, '_>) {
+fn route(route: Cursor<'_, '_>) {
     let kind = route.get("pathType");
     let path = route.get("path");
     if !kind.require_with("pathType must be specified") {
@@ -69,7 +69,7 @@ fn route(route: At<'_, '_>) {
     backend(route.get("backend"));
 }
 
-fn backend(backend: At<'_, '_>) {
+fn backend(backend: Cursor<'_, '_>) {
     match (backend.optional("service"), backend.optional("resource")) {
         (Some(_), Some(_)) => {
             backend.invalid_as("", "cannot set both resource and service backends")
@@ -92,13 +92,13 @@ fn backend(backend: At<'_, '_>) {
     }
 }
 
-fn reference(reference: At<'_, '_>) {
+fn reference(reference: Cursor<'_, '_>) {
     reference.get("apiGroup").check_if_set(names::subdomain);
     reference.get("kind").check_required(names::path_segment);
     reference.get("name").check_required(names::path_segment);
 }
 
-pub(super) fn ingress_class(spec: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn ingress_class(spec: Cursor<'_, '_>, old: Option<&Value>) {
     let controller = spec.get("controller");
     if controller.require() {
         match controller.text().split_once('/') {
@@ -117,7 +117,7 @@ pub(super) fn ingress_class(spec: At<'_, '_>, old: Option<&Value>) {
     }
 }
 
-pub(super) fn policy(spec: At<'_, '_>) {
+pub(super) fn policy(spec: Cursor<'_, '_>) {
     metadata::selector(spec.get("podSelector"));
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         for rule in spec.get(direction).items() {
@@ -134,7 +134,7 @@ pub(super) fn policy(spec: At<'_, '_>) {
         .for_each(|it| it.one_of(&["Ingress", "Egress"]));
 }
 
-fn port(rule: At<'_, '_>) {
+fn port(rule: Cursor<'_, '_>) {
     let port = rule.get("port");
     let end = rule.get("endPort");
     rule.get("protocol").one_of(&["TCP", "UDP", "SCTP"]);
@@ -152,7 +152,7 @@ fn port(rule: At<'_, '_>) {
     }
 }
 
-fn peer(peer: At<'_, '_>) {
+fn peer(peer: Cursor<'_, '_>) {
     metadata::selector(peer.get("podSelector"));
     metadata::selector(peer.get("namespaceSelector"));
     let cidr = peer.get("ipBlock.cidr");

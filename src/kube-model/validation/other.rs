@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::names;
 use crate::Resource;
 use crate::json::{Path, text};
@@ -16,8 +16,8 @@ fn decoded_len(encoded: &str) -> usize {
 }
 
 /// Returns the position of a key in a map, whether it is present or not.
-fn entry<'v, 'p>(map: &'p At<'v, '_>, key: &'p str) -> At<'v, 'p> {
-    At {
+fn entry<'v, 'p>(map: &'p Cursor<'v, '_>, key: &'p str) -> Cursor<'v, 'p> {
+    Cursor {
         value: &map.value[key],
         path: Path::Key(&map.path, key),
         errors: map.errors,
@@ -25,7 +25,7 @@ fn entry<'v, 'p>(map: &'p At<'v, '_>, key: &'p str) -> At<'v, 'p> {
     }
 }
 
-pub(super) fn config_map(map: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn config_map(map: Cursor<'_, '_>, old: Option<&Value>) {
     let data = map.get("data");
     let mut size = 0;
     for (key, value) in data.entries() {
@@ -42,14 +42,14 @@ pub(super) fn config_map(map: At<'_, '_>, old: Option<&Value>) {
     if size > MAX_DATA_BYTES {
         data.too_long(MAX_DATA_BYTES);
     }
-    frozen(map, old);
+    check_immutable(map, old);
 }
 
-pub(super) fn secret(secret: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn secret(secret: Cursor<'_, '_>, old: Option<&Value>) {
     if let Some(old) = old {
         secret.immutable(old, &["type"]);
     }
-    frozen(secret, old);
+    check_immutable(secret, old);
     let data = secret.get("data");
     let mut size = 0;
     for (key, value) in data.entries() {
@@ -89,7 +89,7 @@ pub(super) fn secret(secret: At<'_, '_>, old: Option<&Value>) {
     }
 }
 
-fn frozen(object: At<'_, '_>, old: Option<&Value>) {
+fn check_immutable(object: Cursor<'_, '_>, old: Option<&Value>) {
     let Some(old) = old.filter(|it| it["immutable"] == true) else {
         return;
     };
@@ -102,7 +102,7 @@ fn frozen(object: At<'_, '_>, old: Option<&Value>) {
     }
 }
 
-pub(super) fn event(event: At<'_, '_>, resource: &Resource, old: Option<&Value>) {
+pub(super) fn event(event: Cursor<'_, '_>, resource: &Resource, old: Option<&Value>) {
     let subject = match resource.group.as_str() {
         "" => &event.value["involvedObject"],
         _ => &event.value["regarding"],
@@ -141,13 +141,13 @@ pub(super) fn event(event: At<'_, '_>, resource: &Resource, old: Option<&Value>)
     }
 }
 
-pub(super) fn lease(spec: At<'_, '_>) {
+pub(super) fn lease(spec: Cursor<'_, '_>) {
     spec.get("leaseDurationSeconds")
         .at_least(1, "must be greater than 0");
     spec.get("leaseTransitions").non_negative();
 }
 
-pub(super) fn delete_options(options: At<'_, '_>) {
+pub(super) fn delete_options(options: Cursor<'_, '_>) {
     let policy = options.get("propagationPolicy");
     if policy.is_set() && options.has("orphanDependents") {
         policy.invalid("orphanDependents and deletionPropagation cannot be both set");

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{container, metadata, names, resources, scheduling, volume};
 use crate::json::{items, same_except};
 
-pub(super) fn pod(spec: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn pod(spec: Cursor<'_, '_>, old: Option<&Value>) {
     pod_spec(spec, &[]);
     for list in ["containers", "initContainers"] {
         for container in spec.get(list).items() {
@@ -27,7 +27,7 @@ pub(super) fn pod(spec: At<'_, '_>, old: Option<&Value>) {
 }
 
 /// `claims` are the names of further volumes, from a StatefulSet's claim templates.
-pub(super) fn template(template: At<'_, '_>, claims: &[&str]) {
+pub(super) fn template(template: Cursor<'_, '_>, claims: &[&str]) {
     let meta = &template.value["metadata"];
     metadata::labels(template.named("labels", &meta["labels"]));
     metadata::annotations(template.named("annotations", &meta["annotations"]));
@@ -36,7 +36,7 @@ pub(super) fn template(template: At<'_, '_>, claims: &[&str]) {
         .forbid("ephemeral containers not allowed in pod template");
 }
 
-fn pod_spec(spec: At<'_, '_>, claims: &[&str]) {
+fn pod_spec(spec: Cursor<'_, '_>, claims: &[&str]) {
     let mut volumes = volume::volumes(spec.get("volumes"));
     volumes.extend(claims);
     container::containers(spec, &volumes);
@@ -72,7 +72,7 @@ fn pod_spec(spec: At<'_, '_>, claims: &[&str]) {
     }
 }
 
-fn security_context(spec: At<'_, '_>) {
+fn security_context(spec: Cursor<'_, '_>) {
     let context = spec.get("securityContext");
     context.get("fsGroup").between(0, i32::MAX.into());
     container::identity_and_profiles(context);
@@ -97,7 +97,7 @@ fn security_context(spec: At<'_, '_>) {
     }
 }
 
-fn dns_config(spec: At<'_, '_>) {
+fn dns_config(spec: Cursor<'_, '_>) {
     let config = spec.get("dnsConfig");
     let servers = config.get("nameservers");
     let searches = config.get("searches");
@@ -121,7 +121,7 @@ fn dns_config(spec: At<'_, '_>) {
     }
 }
 
-fn update(spec: At<'_, '_>, old: &Value) {
+fn update(spec: Cursor<'_, '_>, old: &Value) {
     let lists = ["containers", "initContainers"];
     if let Some(name) = lists
         .iter()

@@ -2,12 +2,12 @@
 
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{metadata, names};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-pub(super) fn role(role: At<'_, '_>, is_namespaced: bool) {
+pub(super) fn role(role: Cursor<'_, '_>, is_namespaced: bool) {
     for rule in role.get("rules").items() {
         rule.get("verbs")
             .require_with("verbs must contain at least one value");
@@ -34,7 +34,7 @@ pub(super) fn role(role: At<'_, '_>, is_namespaced: bool) {
     }
 }
 
-pub(super) fn binding(binding: At<'_, '_>, is_namespaced: bool, old: Option<&Value>) {
+pub(super) fn binding(binding: Cursor<'_, '_>, is_namespaced: bool, old: Option<&Value>) {
     let role = binding.get("roleRef");
     role.get("apiGroup").one_of(&[GROUP]);
     role.get("kind")
@@ -63,7 +63,7 @@ pub(super) fn binding(binding: At<'_, '_>, is_namespaced: bool, old: Option<&Val
     }
 }
 
-pub(super) fn access_review(spec: At<'_, '_>, names_subject: bool) {
+pub(super) fn access_review(spec: Cursor<'_, '_>, names_subject: bool) {
     let resource = spec.get("resourceAttributes");
     let other = spec.get("nonResourceAttributes");
     match (resource.is_set(), other.is_set()) {
@@ -80,7 +80,7 @@ pub(super) fn access_review(spec: At<'_, '_>, names_subject: bool) {
     }
 }
 
-pub(super) fn token_request(spec: At<'_, '_>) {
+pub(super) fn token_request(spec: Cursor<'_, '_>) {
     let lifetime = spec.get("expirationSeconds");
     lifetime.at_least(600, "may not specify a duration less than 10 minutes");
     if lifetime.integer() > Some(1 << 32) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{metadata, names};
 use crate::json::text;
 use crate::quantity::Quantity;
@@ -41,7 +41,7 @@ fn container_resource_name(name: &str) -> Vec<String> {
     problems
 }
 
-fn amount(name: &str, amount: At<'_, '_>) {
+fn amount(name: &str, amount: Cursor<'_, '_>) {
     amount.non_negative();
     let is_fraction = amount.quantity().is_some_and(|it| it.milli() % 1000 != 0);
     if is_fraction && (is_extended(name) || is_in(COUNTS, name)) {
@@ -49,7 +49,7 @@ fn amount(name: &str, amount: At<'_, '_>) {
     }
 }
 
-pub(super) fn requirements(resources: At<'_, '_>) {
+pub(super) fn requirements(resources: Cursor<'_, '_>) {
     let limits = resources.get("limits");
     let requests = resources.get("requests");
     for (name, value) in limits.entries().chain(requests.entries()) {
@@ -73,7 +73,7 @@ pub(super) fn requirements(resources: At<'_, '_>) {
     }
 }
 
-pub(super) fn quota(spec: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn quota(spec: Cursor<'_, '_>, old: Option<&Value>) {
     let hard = spec.get("hard");
     for (name, value) in hard.entries() {
         value.check_text(name, resource_name);
@@ -95,7 +95,7 @@ pub(super) fn quota(spec: At<'_, '_>, old: Option<&Value>) {
     }
 }
 
-pub(super) fn limit_range(spec: At<'_, '_>) {
+pub(super) fn limit_range(spec: Cursor<'_, '_>) {
     let mut types = BTreeSet::new();
     for item in spec.get("limits").items() {
         let kind = item.get("type");
@@ -136,7 +136,7 @@ pub(super) fn limit_range(spec: At<'_, '_>) {
     }
 }
 
-fn limit_order(item: At<'_, '_>) {
+fn limit_order(item: Cursor<'_, '_>) {
     // The lower and the upper bound with their nouns, and the one that is reported.
     for (low, low_noun, high, high_noun, blamed) in [
         ("min", "min", "max", "max", "min"),

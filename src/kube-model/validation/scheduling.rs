@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{metadata, names};
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
-pub(super) fn affinity(affinity: At<'_, '_>) {
+pub(super) fn affinity(affinity: Cursor<'_, '_>) {
     let node = affinity.get("nodeAffinity");
     if let Some(selector) = node.optional(REQUIRED) {
         let terms = selector.get("nodeSelectorTerms");
@@ -32,13 +32,13 @@ pub(super) fn affinity(affinity: At<'_, '_>) {
     }
 }
 
-fn weight(weight: At<'_, '_>) {
+fn weight(weight: Cursor<'_, '_>) {
     if !matches!(weight.integer(), Some(1..=100)) {
         weight.invalid("must be in the range 1-100");
     }
 }
 
-fn node_term(term: At<'_, '_>) {
+fn node_term(term: Cursor<'_, '_>) {
     for expression in term.get("matchExpressions").items() {
         let operator = expression.get("operator");
         let values = expression.get("values");
@@ -69,7 +69,7 @@ fn node_term(term: At<'_, '_>) {
     }
 }
 
-fn pod_term(term: At<'_, '_>) {
+fn pod_term(term: Cursor<'_, '_>) {
     metadata::selector(term.get("labelSelector"));
     metadata::selector(term.get("namespaceSelector"));
     for namespace in term.get("namespaces").items() {
@@ -80,7 +80,7 @@ fn pod_term(term: At<'_, '_>) {
     term.get("topologyKey").check(names::qualified_name);
 }
 
-pub(super) fn spread_constraints(list: At<'_, '_>) {
+pub(super) fn spread_constraints(list: Cursor<'_, '_>) {
     for constraint in list.items() {
         constraint
             .get("maxSkew")
@@ -96,7 +96,7 @@ pub(super) fn spread_constraints(list: At<'_, '_>) {
     }
 }
 
-pub(super) fn tolerations(list: At<'_, '_>) {
+pub(super) fn tolerations(list: Cursor<'_, '_>) {
     for toleration in list.items() {
         let operator = toleration.get("operator");
         let effect = toleration.get("effect");
@@ -124,7 +124,7 @@ pub(super) fn tolerations(list: At<'_, '_>) {
     }
 }
 
-pub(super) fn node(node: At<'_, '_>) {
+pub(super) fn node(node: Cursor<'_, '_>) {
     let mut seen = BTreeSet::new();
     // Kubernetes reports taints under metadata.
     let taints = node.named("metadata.taints", &node.value["spec"]["taints"]);
@@ -142,7 +142,7 @@ pub(super) fn node(node: At<'_, '_>) {
     }
 }
 
-pub(super) fn priority_class(class: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn priority_class(class: Cursor<'_, '_>, old: Option<&Value>) {
     let name = class.get("metadata.name");
     let value = class.get("value");
     match (name.text(), value.integer()) {

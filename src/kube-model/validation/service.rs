@@ -6,11 +6,11 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use serde_json::{Value, json};
 
 use super::container::PROTOCOLS;
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{metadata, names};
 use crate::json::text;
 
-pub(super) fn service(spec: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn service(spec: Cursor<'_, '_>, old: Option<&Value>) {
     let kind = text(&spec.value["type"]);
     let addresses = spec.get("clusterIPs");
     let is_headless = spec.value["clusterIP"] == "None";
@@ -72,7 +72,7 @@ pub(super) fn service(spec: At<'_, '_>, old: Option<&Value>) {
     }
 }
 
-fn external_name(spec: At<'_, '_>) {
+fn external_name(spec: Cursor<'_, '_>) {
     let why = "may not be set for ExternalName services";
     if spec.has("clusterIP") || spec.has("clusterIPs") {
         spec.get("clusterIPs").forbidden(why);
@@ -86,7 +86,7 @@ fn external_name(spec: At<'_, '_>) {
     }
 }
 
-fn ports(list: At<'_, '_>, service_type: &str) {
+fn ports(list: Cursor<'_, '_>, service_type: &str) {
     let mut seen = BTreeSet::new();
     let mut numbers = BTreeSet::new();
     let mut node_ports = BTreeSet::new();
@@ -118,7 +118,7 @@ fn ports(list: At<'_, '_>, service_type: &str) {
     }
 }
 
-pub(super) fn endpoints(endpoints: At<'_, '_>) {
+pub(super) fn endpoints(endpoints: Cursor<'_, '_>) {
     for subset in endpoints.get("subsets").items() {
         if !subset.has("addresses") && !subset.has("notReadyAddresses") {
             subset.required("must specify `addresses` or `notReadyAddresses`");
@@ -141,7 +141,7 @@ pub(super) fn endpoints(endpoints: At<'_, '_>) {
     }
 }
 
-pub(super) fn endpoint_slice(slice: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn endpoint_slice(slice: Cursor<'_, '_>, old: Option<&Value>) {
     let kind = slice.get("addressType");
     let endpoints = slice.get("endpoints");
     if kind.require() {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::custom::Validator;
 use crate::custom::{
     self, EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, PRESERVE_UNKNOWN, pattern,
@@ -12,7 +12,7 @@ use crate::prune::Pruner;
 
 const TYPES: &[&str] = &["array", "boolean", "integer", "number", "object", "string"];
 
-pub(super) fn root(schema: At<'_, '_>) {
+pub(super) fn root(schema: Cursor<'_, '_>) {
     let kind = schema.get("type");
     if kind.is_set() && kind.value != "object" {
         kind.invalid("must be object at the root");
@@ -36,7 +36,7 @@ pub(super) fn root(schema: At<'_, '_>) {
 }
 
 /// Checks a schema that describes a value. `place` names its position for messages.
-fn structure(schema: At<'_, '_>, place: &str) {
+fn structure(schema: Cursor<'_, '_>, place: &str) {
     let kind = schema.get("type");
     if !schema.has(INT_OR_STRING) && schema.value[PRESERVE_UNKNOWN] != true {
         kind.require_with(&format!("must not be empty {place}"));
@@ -80,7 +80,7 @@ fn structure(schema: At<'_, '_>, place: &str) {
 }
 
 /// Checks the keywords that every schema may or may not have.
-fn keywords(schema: At<'_, '_>) {
+fn keywords(schema: Cursor<'_, '_>) {
     schema.get("type").one_of(TYPES);
     for name in [
         "id",
@@ -113,7 +113,7 @@ fn keywords(schema: At<'_, '_>) {
     }
 }
 
-fn combinations(schema: At<'_, '_>, allows_types: bool) {
+fn combinations(schema: Cursor<'_, '_>, allows_types: bool) {
     for name in ["allOf", "anyOf", "oneOf"] {
         schema
             .get(name)
@@ -126,7 +126,7 @@ fn combinations(schema: At<'_, '_>, allows_types: bool) {
 }
 
 /// Checks a schema inside `allOf`, `anyOf`, `oneOf` or `not`, which may only restrict values.
-fn constraint(schema: At<'_, '_>, allows_types: bool) {
+fn constraint(schema: Cursor<'_, '_>, allows_types: bool) {
     keywords(schema);
     if !allows_types {
         schema.get("type").forbid("must be empty to be structural");
@@ -148,7 +148,7 @@ fn constraint(schema: At<'_, '_>, allows_types: bool) {
     combinations(schema, allows_types);
 }
 
-fn list_type(schema: At<'_, '_>) {
+fn list_type(schema: Cursor<'_, '_>) {
     let list_type = schema.get(LIST_TYPE);
     let keys = schema.get(LIST_KEYS);
     list_type.one_of(&["atomic", "set", "map"]);
@@ -181,7 +181,7 @@ fn list_type(schema: At<'_, '_>) {
     }
 }
 
-fn default_value(schema: &Value, default: At<'_, '_>) {
+fn default_value(schema: &Value, default: Cursor<'_, '_>) {
     let mut value = default.value.clone();
     let mut pruner = Pruner::default();
     if let Err(why) = custom::prune(&mut pruner, schema, &mut value, &Path::Root, false) {

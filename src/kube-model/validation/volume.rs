@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::container::{FILE_FIELDS, field_reference, resource_reference};
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{metadata, names};
 use crate::json::{Path, entries, same_except};
 use crate::quantity::Quantity;
@@ -23,7 +23,7 @@ const SOURCES: [&str; 8] = [
 ];
 
 /// Returns the names of the valid volumes.
-pub(super) fn volumes<'v>(list: At<'v, '_>) -> BTreeSet<&'v str> {
+pub(super) fn volumes<'v>(list: Cursor<'v, '_>) -> BTreeSet<&'v str> {
     let mut valid = BTreeSet::new();
     for volume in list.items() {
         let errors_before = list.errors.borrow().len();
@@ -50,7 +50,7 @@ pub(super) fn volumes<'v>(list: At<'v, '_>) -> BTreeSet<&'v str> {
     valid
 }
 
-fn source(name: &str, source: At<'_, '_>) {
+fn source(name: &str, source: Cursor<'_, '_>) {
     let required: &[&str] = match name {
         "hostPath" => &["path"],
         "secret" => &["secretName"],
@@ -83,13 +83,13 @@ fn source(name: &str, source: At<'_, '_>) {
     }
 }
 
-fn mode(mode: At<'_, '_>) {
+fn mode(mode: Cursor<'_, '_>) {
     if mode.integer().is_some_and(|it| !(0..=0o777).contains(&it)) {
         mode.invalid("must be a number between 0 and 0777 (octal), both inclusive");
     }
 }
 
-fn keys(source: At<'_, '_>) {
+fn keys(source: Cursor<'_, '_>) {
     for item in source.get("items").items() {
         item.get("key").require();
         item.get("path").check_required(names::file_path);
@@ -97,7 +97,7 @@ fn keys(source: At<'_, '_>) {
     }
 }
 
-fn downward_files(source: At<'_, '_>) {
+fn downward_files(source: Cursor<'_, '_>) {
     for item in source.get("items").items() {
         // Kubernetes reports these without `items[N]`.
         let file = source.with(item.value);
@@ -119,7 +119,7 @@ fn downward_files(source: At<'_, '_>) {
     }
 }
 
-fn projections(volume: At<'_, '_>) {
+fn projections(volume: Cursor<'_, '_>) {
     let mut paths = BTreeSet::new();
     for projection in volume.get("sources").items() {
         for (name, _) in entries(projection.value) {
@@ -154,7 +154,7 @@ fn projections(volume: At<'_, '_>) {
     }
 }
 
-pub(super) fn claim_spec(spec: At<'_, '_>) {
+pub(super) fn claim_spec(spec: Cursor<'_, '_>) {
     let modes = spec.get("accessModes");
     modes.require_with("at least 1 access mode is required");
     metadata::selector(spec.get("selector"));
@@ -167,12 +167,12 @@ pub(super) fn claim_spec(spec: At<'_, '_>) {
         ];
         modes.with(mode.value).one_of(&choices);
     }
-    let is_exclusive = |it: &At<'_, '_>| it.value == "ReadWriteOncePod";
+    let is_exclusive = |it: &Cursor<'_, '_>| it.value == "ReadWriteOncePod";
     if (1..modes.count()).contains(&modes.items().filter(is_exclusive).count()) {
         modes.forbidden("may not use ReadWriteOncePod with other access modes");
     }
     let resources = spec.get("resources");
-    let size = At {
+    let size = Cursor {
         value: &resources.value["requests"]["storage"],
         path: Path::Key(&resources.path, "storage"),
         errors: spec.errors,
@@ -184,7 +184,7 @@ pub(super) fn claim_spec(spec: At<'_, '_>) {
     spec.get("storageClassName").check_if_set(names::subdomain);
 }
 
-pub(super) fn claim(spec: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn claim(spec: Cursor<'_, '_>, old: Option<&Value>) {
     claim_spec(spec);
     let Some(old) = old else {
         return;
@@ -210,7 +210,7 @@ pub(super) fn claim(spec: At<'_, '_>, old: Option<&Value>) {
     spec.immutable(old, &["volumeMode"]);
 }
 
-pub(super) fn storage_class(class: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn storage_class(class: Cursor<'_, '_>, old: Option<&Value>) {
     (class.get("provisioner")).check_required(|it| names::qualified_name(&it.to_ascii_lowercase()));
     class.get("reclaimPolicy").one_of(&["Delete", "Retain"]);
     let Some(old) = old else {

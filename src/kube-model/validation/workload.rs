@@ -2,14 +2,14 @@
 
 use serde_json::Value;
 
-use super::cursor::At;
+use super::cursor::Cursor;
 use super::{metadata, names, pod, volume};
 use crate::json::{entries, same_except, text};
 use crate::k8s;
 use crate::selector;
 
 /// Checks that a selector is valid and selects the pods of the template.
-pub(super) fn selects_template(spec: At<'_, '_>) {
+pub(super) fn selects_template(spec: Cursor<'_, '_>) {
     let selector = spec.get("selector");
     let labels = spec.get("template.metadata.labels");
     metadata::selector(selector);
@@ -23,7 +23,7 @@ pub(super) fn selects_template(spec: At<'_, '_>) {
 }
 
 /// Checks what the workloads whose pods run until they are replaced have in common.
-fn long_running(spec: At<'_, '_>, kind: &str, claims: &[&str]) {
+fn long_running(spec: Cursor<'_, '_>, kind: &str, claims: &[&str]) {
     spec.get("replicas").non_negative();
     let selector = spec.get("selector");
     if selector.require() && entries(selector.value).next().is_none() {
@@ -38,14 +38,14 @@ fn long_running(spec: At<'_, '_>, kind: &str, claims: &[&str]) {
     spec.get("minReadySeconds").non_negative();
 }
 
-pub(super) fn replica_set(spec: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn replica_set(spec: Cursor<'_, '_>, old: Option<&Value>) {
     long_running(spec, "ReplicaSet", &[]);
     if let Some(old) = old {
         spec.immutable(old, &["selector"]);
     }
 }
 
-pub(super) fn deployment(spec: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn deployment(spec: Cursor<'_, '_>, old: Option<&Value>) {
     replica_set(spec, old);
     let strategy = spec.get("strategy.type");
     let rolling = spec.get("strategy.rollingUpdate");
@@ -71,7 +71,7 @@ pub(super) fn deployment(spec: At<'_, '_>, old: Option<&Value>) {
         .at_least(min_ready + 1, why);
 }
 
-pub(super) fn daemon_set(spec: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn daemon_set(spec: Cursor<'_, '_>, old: Option<&Value>) {
     long_running(spec, "DaemonSet", &[]);
     spec.get("revisionHistoryLimit").non_negative();
     let strategy = spec.get("updateStrategy");
@@ -94,7 +94,7 @@ pub(super) fn daemon_set(spec: At<'_, '_>, old: Option<&Value>) {
     }
 }
 
-pub(super) fn stateful_set(spec: At<'_, '_>, old: Option<&Value>) {
+pub(super) fn stateful_set(spec: Cursor<'_, '_>, old: Option<&Value>) {
     let policy = spec.get("podManagementPolicy");
     if !matches!(policy.text(), "OrderedReady" | "Parallel") {
         policy.invalid("must be 'OrderedReady' or 'Parallel'");
@@ -147,7 +147,7 @@ pub(super) fn stateful_set(spec: At<'_, '_>, old: Option<&Value>) {
     }
 }
 
-pub(super) fn disruption_budget(spec: At<'_, '_>) {
+pub(super) fn disruption_budget(spec: Cursor<'_, '_>) {
     if spec.has("minAvailable") && spec.has("maxUnavailable") {
         spec.invalid("minAvailable and maxUnavailable cannot be both set");
     }

@@ -20,7 +20,7 @@ fn key_in(kind: Kind, namespace: &str) -> Key {
     }
 }
 
-fn undocumented(state: &State, kind: Kind, namespace: &Namespace) -> Value {
+fn view_without_document(state: &State, kind: Kind, namespace: &Namespace) -> Value {
     let cluster = state.cluster();
     let created_at = match namespace.name() {
         DEFAULT => cluster.map_or(Timestamp::default(), |it| it.meta.created_at),
@@ -34,7 +34,7 @@ fn undocumented(state: &State, kind: Kind, namespace: &Namespace) -> Value {
 pub(crate) fn get(state: &State, name: &str, document: Option<&Document>) -> Option<Value> {
     let native = state.namespace(name)?;
     let mut object = document.map_or_else(
-        || undocumented(state, Kind::Namespace, native),
+        || view_without_document(state, Kind::Namespace, native),
         Document::json,
     );
     let mut namespace = k8s::Namespace::edit(&mut object);
@@ -60,7 +60,7 @@ pub(crate) fn implied(state: &State, kind: Kind, (namespace, name): (&str, &str)
     let native = state
         .namespace(namespace)
         .filter(|_| key_in(kind, namespace).1 == name)?;
-    let mut object = undocumented(state, kind, native);
+    let mut object = view_without_document(state, kind, native);
     let mut version = native.meta.version.max(1);
     if kind == Kind::ConfigMap {
         k8s::ConfigMap::edit(&mut object)

@@ -13,7 +13,7 @@ use swarmr_state::objects::quota::generic_amount;
 use swarmr_state::{Document, Node, State};
 
 use crate::delta::{Delta, Key, covers};
-use crate::json::{self, compact, computed, condition, derived_uid, stamp, truth};
+use crate::json::{self, compact, computed, condition, condition_status, derived_uid, stamp};
 
 const LEASE_NAMESPACE: &str = "kube-node-lease";
 
@@ -44,24 +44,24 @@ pub(crate) fn get(state: &State, name: &str, document: Option<&Document>) -> Opt
         || computed(Kind::Node, "", name, &uid, node.meta.created_at),
         Document::json,
     );
-    let mut shown = k8s::Node::edit(&mut object);
-    shown.metadata().labels().set(json!(labels(node, name)));
+    let mut editor = k8s::Node::edit(&mut object);
+    editor.metadata().labels().set(json!(labels(node, name)));
     let taints = node.spec.taints().map(|it| {
         compact(
             json!({"key": it.key, "value": it.value, "effect": it.effect.name()}),
             &[],
         )
     });
-    if !shown.spec().json().is_object() {
-        shown.spec().set(json!({}));
+    if !editor.spec().json().is_object() {
+        editor.spec().set(json!({}));
     }
     let is_cordoned = node.spec.availability != Availability::Active;
-    shown.spec().unschedulable().set_unless_empty(is_cordoned);
-    shown
+    editor.spec().unschedulable().set_unless_empty(is_cordoned);
+    editor
         .spec()
         .taints()
         .set_unless_empty(Value::from_iter(taints));
-    shown.status().set(status(node, name));
+    editor.status().set(status(node, name));
     let written = document.map_or(0, |it| it.meta.version);
     json::set_version(&mut object, written.max(node.meta.version));
     Some(object)
@@ -105,11 +105,16 @@ fn status(node: &Node, name: &str) -> Value {
     let mut conditions = [
         condition(
             "MemoryPressure",
-            truth(problems.memory_pressure),
+            condition_status(problems.memory_pressure),
             joined_at,
             memory,
         ),
-        condition("DiskPressure", truth(low_disk.is_some()), joined_at, disk),
+        condition(
+            "DiskPressure",
+            condition_status(low_disk.is_some()),
+            joined_at,
+            disk,
+        ),
         condition(
             "Ready",
             status,

@@ -54,7 +54,7 @@ fn node_ports(service: &Value) -> usize {
 }
 
 /// Returns the last log index at which any of the documents changed that a quota counts.
-fn counted_until(state: &State, quota: &Value) -> u64 {
+fn last_counted_change(state: &State, quota: &Value) -> u64 {
     let resources = k8s::ResourceQuota::new(quota)
         .spec()
         .hard()
@@ -79,7 +79,7 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
         &[],
     );
     k8s::ResourceQuota::edit(&mut quota).status().set(status);
-    let changed = counted_until(state, &quota).max(state.touched().assignments());
+    let changed = last_counted_change(state, &quota).max(state.touched().assignments());
     json::set_version(&mut quota, document.meta.version.max(changed));
     quota
 }
@@ -92,7 +92,7 @@ pub(crate) fn affected(delta: &Delta<'_>) -> Vec<Key> {
         let [old, new] = delta
             .states()
             .map(|it| it.namespace_usage(&quota.key.namespace));
-        old != new || counted_until(delta.after, &quota.json()) > delta.before.index()
+        old != new || last_counted_change(delta.after, &quota.json()) > delta.before.index()
     });
     affected.map(|it| key_of(it)).collect()
 }

@@ -114,7 +114,7 @@ fn key_of(event: &Value) -> Key {
 }
 
 /// Returns the computed events of all objects with one name.
-fn about(state: &State, key: &Key) -> Vec<Value> {
+fn events_for(state: &State, key: &Key) -> Vec<Value> {
     let mut events = Vec::from_iter(
         object::KINDS
             .into_iter()
@@ -130,7 +130,7 @@ fn about(state: &State, key: &Key) -> Vec<Value> {
 
 pub(crate) fn get(state: &State, namespace: &str, name: &str) -> Option<Value> {
     stored(state, &key(namespace, name)).or_else(|| {
-        let mut events = about(state, &key(namespace, name.rsplit_once('.')?.0)).into_iter();
+        let mut events = events_for(state, &key(namespace, name.rsplit_once('.')?.0)).into_iter();
         // As in a list, the last one wins if a clock jump gave two events one name.
         events.rfind(|it| k8s::metadata(it).name() == name)
     })
@@ -140,15 +140,15 @@ pub(crate) fn get(state: &State, namespace: &str, name: &str) -> Option<Value> {
 pub(crate) fn list(state: &State, scope: Option<&str>, filter: &Filter) -> Vec<Value> {
     let mut events = Vec::new();
     if let Some((namespace, name)) = scope.zip(filter.field("involvedObject.name")) {
-        events = about(state, &key(namespace, name));
+        events = events_for(state, &key(namespace, name));
     } else {
         let only = filter.field("involvedObject.kind");
-        let is_asked = |kind: &Kind| only.is_none_or(|it| it == kind.resource().kind_name);
-        for kind in object::KINDS.into_iter().filter(is_asked) {
+        let is_requested = |kind: &Kind| only.is_none_or(|it| it == kind.resource().kind_name);
+        for kind in object::KINDS.into_iter().filter(is_requested) {
             let keys = kinds::keys(state, kind.resource(), scope).into_iter();
             events.extend(keys.flat_map(|key| object::events(state, kind, &key)));
         }
-        if is_asked(&Kind::Pod) {
+        if is_requested(&Kind::Pod) {
             events.extend(
                 find::all(state, scope)
                     .iter()

@@ -96,13 +96,13 @@ impl<'a> Backends<'a> {
         let uid = derived_uid(&[&document.content.uid, kind.key(), name]);
         let key = (&*document.key.namespace, name);
         let mut object = computed(kind, key.0, key.1, &uid, document.meta.created_at);
-        let mut shown = k8s::Object::edit(&mut object);
-        shown
+        let mut editor = k8s::Object::edit(&mut object);
+        editor
             .metadata()
             .labels()
             .set(k8s::Object::edit(&mut service).metadata().labels().take());
         if self.native.address.is_none() {
-            shown
+            editor
                 .metadata()
                 .labels()
                 .insert("service.kubernetes.io/headless", "");

@@ -55,12 +55,12 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
     let has_address = written.type_() != "ExternalName";
     let has_families = !written.ip_families().is_empty();
     let has_family_policy = written.ip_family_policy().is_some();
-    let mut shown = k8s::Service::edit(&mut service);
+    let mut editor = k8s::Service::edit(&mut service);
     if let Some(native) = native(state, (namespace, name)).filter(|_| has_address) {
         let address = native
             .address
             .map_or_else(|| "None".to_owned(), |it| it.to_string());
-        let mut spec = shown.spec();
+        let mut spec = editor.spec();
         spec.cluster_ips().set(json!([address]));
         spec.cluster_ip().set(address);
         if !has_families {
@@ -71,7 +71,7 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
         }
         version = version.max(native.meta.version);
     }
-    shown.status().set(json!({"loadBalancer": {}}));
+    editor.status().set(json!({"loadBalancer": {}}));
     if let Some(balancer) = state.selector_service(&load_balancer_name(namespace, name)) {
         let nodes = add_node_addresses(state, &mut service);
         version = version.max(balancer.meta.version).max(nodes);
@@ -113,7 +113,7 @@ pub(crate) fn ingress(state: &State, document: &Document) -> Value {
 }
 
 pub(crate) fn affected_ingresses(delta: &Delta<'_>) -> Vec<Key> {
-    let classes = delta.everywhere().documents(Kind::IngressClass.key());
+    let classes = delta.all_namespaces().documents(Kind::IngressClass.key());
     if classes.is_empty() && delta.nodes().is_empty() {
         Vec::new()
     } else {

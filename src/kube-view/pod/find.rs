@@ -101,7 +101,7 @@ fn has_fixed_names(spec: &ServiceSpec) -> bool {
     spec.is_workload_of(WorkloadKind::Pod) || spec.is_workload_of(WorkloadKind::StatefulSet)
 }
 
-fn tasks_shown<'a>(
+fn visible_tasks<'a>(
     state: &'a State,
     service: &Service,
 ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
@@ -111,7 +111,7 @@ fn tasks_shown<'a>(
 }
 
 /// Orders pods by namespace and name, and keeps one of each name.
-fn settle(mut pods: Vec<Pod<'_>>) -> Vec<Pod<'_>> {
+fn sort_and_dedup(mut pods: Vec<Pod<'_>>) -> Vec<Pod<'_>> {
     pods.sort_unstable_by(|a, b| {
         let by_name = (a.namespace, &a.name).cmp(&(b.namespace, &b.name));
         by_name.then_with(|| b.rank().cmp(&a.rank()))
@@ -126,10 +126,10 @@ pub(crate) fn all<'a>(state: &'a State, scope: Option<&str>) -> Vec<Pod<'a>> {
     for service in state.services_and_departed() {
         let namespace = state.namespace_of(service.name());
         if covers(scope, namespace) {
-            pods.extend(tasks_shown(state, service).map(|it| Pod::of_task(state, namespace, it)));
+            pods.extend(visible_tasks(state, service).map(|it| Pod::of_task(state, namespace, it)));
         }
     }
-    settle(pods)
+    sort_and_dedup(pods)
 }
 
 pub(crate) fn one<'a>(state: &'a State, namespace: &str, name: &str) -> Option<Pod<'a>> {
@@ -148,7 +148,7 @@ fn with_generated_name<'a>(state: &'a State, namespace: &str, name: &str) -> Opt
         let mut pairs = letters(base).zip(letters(name)).take(KEPT_LETTERS);
         pairs.all(|(a, b)| a == b).then_some(())?;
         let own = Some(state.namespace_of(service.name())).filter(|it| *it == namespace)?;
-        let tasks = tasks_shown(state, service).skip_while(|task| task.id < lowest);
+        let tasks = visible_tasks(state, service).skip_while(|task| task.id < lowest);
         let tasks = tasks.take_while(|task| task.id.to_string().starts_with(id_start));
         (tasks.map(|task| Pod::of_task(state, own, task))).find(|pod| pod.name == name)
     })
@@ -191,14 +191,14 @@ fn with_fixed_names<'a>(
         };
         let own = state.namespace_of(service.name());
         if own == namespace {
-            let tasks = tasks_shown(state, service).filter(|task| {
+            let tasks = visible_tasks(state, service).filter(|task| {
                 slots.is_none_or(|slots| task.slot.number().is_some_and(|it| slots.contains(&it)))
             });
             let found = tasks.map(|task| Pod::of_task(state, own, task));
             pods.extend(found.filter(|pod| names.contains(&pod.name)));
         }
     }
-    settle(pods)
+    sort_and_dedup(pods)
 }
 
 /// Returns the tasks whose pods may have changed, each with the state that it is from.

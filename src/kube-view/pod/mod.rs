@@ -41,8 +41,8 @@ pub(crate) fn list(state: &State, scope: Option<&str>, filter: &Filter) -> Vec<V
         if let Some(task) = pod.task.filter(|_| pod.document.is_none()) {
             let host = node.and_then(|_| renderer.host(task));
             // A pod that is not placed yet may still name its node.
-            let is_elsewhere = host.is_some_and(|it| Some(it.name.as_str()) != node);
-            if is_elsewhere
+            let is_other_node = host.is_some_and(|it| Some(it.name.as_str()) != node);
+            if is_other_node
                 || !(filter.is_empty() || filter.matches_labels(&state.pod_labels(task)))
             {
                 return None;

@@ -15,7 +15,7 @@ use swarmr_state::objects::task::EVICTED;
 use swarmr_state::objects::task::{ContainerPhase, ContainerReport, TaskState};
 
 use super::template::{Container, Template};
-use crate::json::truth;
+use crate::json::condition_status;
 
 /// The exit code that Kubernetes reports for a container whose exit was not observed.
 const KILLED: i64 = 137;
@@ -89,7 +89,7 @@ impl<'a> Condition<'a> {
         since: Timestamp,
         failure: Option<(&'static str, Cow<'a, str>)>,
     ) -> Self {
-        let status = truth(failure.is_none());
+        let status = condition_status(failure.is_none());
         let (reason, message) = failure.unwrap_or_default();
         Self {
             kind,

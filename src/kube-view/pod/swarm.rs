@@ -39,13 +39,13 @@ pub(super) fn template(spec: &ServiceSpec, namespace: &str) -> Value {
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
     });
-    let mut shown = k8s::PodSpec::edit(&mut pod);
-    shown
+    let mut editor = k8s::PodSpec::edit(&mut pod);
+    editor
         .host_network()
         .set_unless_empty(spec.networks().iter().any(|it| it.target == "host"));
     for init in spec.swarmr.iter().flat_map(|it| &it.init_containers) {
         let container = process(&init.name, &init.container(main.spec));
-        shown.init_containers().push(container);
+        editor.init_containers().push(container);
     }
     for native in spec.containers() {
         let mut container = container(spec, native);
@@ -55,8 +55,10 @@ pub(super) fn template(spec: &ServiceSpec, namespace: &str) -> Value {
                 .set("Always");
         }
         match native.role {
-            ContainerRole::Init | ContainerRole::Sidecar => shown.init_containers().push(container),
-            ContainerRole::Main | ContainerRole::Peer => shown.containers().push(container),
+            ContainerRole::Init | ContainerRole::Sidecar => {
+                editor.init_containers().push(container)
+            }
+            ContainerRole::Main | ContainerRole::Peer => editor.containers().push(container),
         }
     }
     let mut labels = labels(spec, namespace);
@@ -89,9 +91,9 @@ fn process(name: &str, spec: &ContainerSpec) -> Value {
 
 fn container(spec: &ServiceSpec, native: ContainerRef<'_>) -> Value {
     let mut container = process(native.name, native.spec);
-    let mut shown = k8s::Container::edit(&mut container);
+    let mut editor = k8s::Container::edit(&mut container);
     for (bound, resource, amount) in quantities(native) {
-        shown.resources().list(bound).insert(resource, amount);
+        editor.resources().list(bound).insert(resource, amount);
     }
     let mut ports = BTreeMap::new();
     let is_main = native.role == ContainerRole::Main;
@@ -110,7 +112,7 @@ fn container(spec: &ServiceSpec, native: ContainerRef<'_>) -> Value {
             "hostPort": on_host,
             "protocol": protocol_name(protocol),
         });
-        shown.ports().push(compact(port, &[]));
+        editor.ports().push(compact(port, &[]));
     }
     container
 }

@@ -158,7 +158,7 @@ pub(super) fn condition<'a>(object: &'a Value, kind: &str) -> Option<k8s::Condit
         .find(|it| it.type_() == kind)
 }
 
-pub(super) fn holds(object: &Value, kind: &str) -> bool {
+pub(super) fn is_condition_true(object: &Value, kind: &str) -> bool {
     condition(object, kind).is_some_and(|it| it.status() == "True")
 }
 

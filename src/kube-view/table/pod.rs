@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use swarmr_kube_model::k8s;
 use swarmr_spec::Timestamp;
 
-use super::column::{Column, NONE, holds, or, since};
+use super::column::{Column, NONE, is_condition_true, or, since};
 use crate::json::number;
 
 pub(super) fn columns(now: Timestamp) -> Vec<Column> {
@@ -82,9 +82,11 @@ impl Summary {
             status: or(pod.status().reason(), phase),
             restarts: Restarts::default(),
         };
-        let mut lasting = Restarts::default();
-        if summary.add_init_containers(pod, &mut lasting) || holds(pod.json(), "Initialized") {
-            summary.restarts = lasting;
+        let mut sidecar_restarts = Restarts::default();
+        if summary.add_init_containers(pod, &mut sidecar_restarts)
+            || is_condition_true(pod.json(), "Initialized")
+        {
+            summary.restarts = sidecar_restarts;
             summary.add_containers(pod);
         }
         if pod.metadata().is_deleting() && !matches!(phase, "Succeeded" | "Failed") {
@@ -93,8 +95,8 @@ impl Summary {
         summary
     }
 
-    /// Returns whether all init containers are done. The restarts of sidecars also go to `lasting`.
-    fn add_init_containers(&mut self, pod: k8s::Pod<'_>, lasting: &mut Restarts) -> bool {
+    /// Returns whether all init containers are done. The restarts of sidecars also go to `sidecar_restarts`.
+    fn add_init_containers(&mut self, pod: k8s::Pod<'_>, sidecar_restarts: &mut Restarts) -> bool {
         let specs = pod.spec().init_containers();
         let containers = pod.status().init_container_statuses();
         for (done, container) in containers.enumerate() {
@@ -102,7 +104,7 @@ impl Summary {
             let is_sidecar = sidecars.any(|it| it.name() == container.name());
             self.restarts.add(container);
             if is_sidecar {
-                lasting.add(container);
+                sidecar_restarts.add(container);
             }
             let state = container.state();
             if state.terminated().exit_code() == Some(0) {
@@ -135,7 +137,7 @@ impl Summary {
             }
         }
         if self.status == "Completed" && is_running {
-            let is_ready = holds(pod.json(), "Ready");
+            let is_ready = is_condition_true(pod.json(), "Ready");
             self.status = if is_ready { "Running" } else { "NotReady" }.to_owned();
         }
     }

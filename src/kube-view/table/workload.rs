@@ -4,7 +4,7 @@ use serde_json::Value;
 use swarmr_kube_model::k8s::{self, checked};
 use swarmr_spec::Timestamp;
 
-use super::column::{Column, NONE, duration, holds, join, labels, or, scalar, since};
+use super::column::{Column, NONE, duration, is_condition_true, join, labels, or, scalar, since};
 use crate::json::{number, selector_text};
 
 pub(super) fn deployment(now: Timestamp) -> Vec<Column> {
@@ -100,7 +100,9 @@ pub(super) fn job(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),
         Column::new("Status", |job| {
-            let first = |kinds: &[&'static str]| kinds.iter().copied().find(|it| holds(job, it));
+            let first = |kinds: &[&'static str]| {
+                kinds.iter().copied().find(|it| is_condition_true(job, it))
+            };
             first(&["Complete", "Failed"])
                 .or_else(|| k8s::metadata(job).is_deleting().then_some("Terminating"))
                 .or_else(|| first(&["Suspended", "FailureTarget", "SuccessCriteriaMet"]))

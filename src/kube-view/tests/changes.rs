@@ -170,7 +170,7 @@ fn change_node(cluster: &mut Cluster) -> Result<(), String> {
 }
 
 /// Performs a random action, which may be refused.
-fn act(cluster: &mut Cluster) -> Result<(), String> {
+fn random_action(cluster: &mut Cluster) -> Result<(), String> {
     match cluster.ids.next_u64() % 20 {
         0..4 => {
             let kind = pick(cluster, &KINDS[..6]);
@@ -336,7 +336,7 @@ proptest! {
     #[test]
     fn changes_turn_each_list_into_the_next(seed: u64) {
         let mut cluster = Cluster::new(seed);
-        let accepted = (0..80).filter(|_| act(&mut cluster).is_ok()).count();
+        let accepted = (0..80).filter(|_| random_action(&mut cluster).is_ok()).count();
         prop_assert!(accepted > 20);
         let scope = pick(&mut cluster, &[None, Some(NAMESPACE)]);
         cluster.history.push(cluster.state);

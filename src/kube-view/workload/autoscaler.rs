@@ -9,7 +9,7 @@ use swarmr_kube_model::k8s;
 use swarmr_state::{Document, Service, State};
 
 use crate::delta::{Delta, Key, document_keys};
-use crate::json::{self, compact, condition, number, stamp, truth};
+use crate::json::{self, compact, condition, condition_status, number, stamp};
 
 const SCALABLE: [Kind; 2] = [Kind::Deployment, Kind::StatefulSet];
 
@@ -61,8 +61,13 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
                     since,
                     ("ReadyForNewScale", "the target exists"),
                 ),
-                condition("ScalingActive", truth(is_active), since, active),
-                condition("ScalingLimited", truth(is_limited), since, limited),
+                condition("ScalingActive", condition_status(is_active), since, active),
+                condition(
+                    "ScalingLimited",
+                    condition_status(is_limited),
+                    since,
+                    limited,
+                ),
             ]
         }
     };

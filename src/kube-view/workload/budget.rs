@@ -13,7 +13,7 @@ use swarmr_state::{Document, Service, State, Task};
 
 use super::replicas::{amount, is_active, is_ready};
 use crate::delta::{Delta, Key, covers, key_of};
-use crate::json::{self, condition, truth};
+use crate::json::{self, condition, condition_status};
 use crate::pod::find::affected_tasks;
 
 const RESOURCE: Kind = Kind::PodDisruptionBudget;
@@ -97,7 +97,12 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
         "InsufficientPods"
     };
     let since = document.meta.created_at;
-    let mut allowed = condition("DisruptionAllowed", truth(is_allowed), since, (reason, ""));
+    let mut allowed = condition(
+        "DisruptionAllowed",
+        condition_status(is_allowed),
+        since,
+        (reason, ""),
+    );
     let generation = k8s::metadata(&object).generation();
     k8s::Condition::edit(&mut allowed).message().set("");
     k8s::Condition::edit(&mut allowed)

@@ -55,10 +55,10 @@ fn swarm_service<'a>(state: &'a State, kind: Kind, key: (&str, &str)) -> Option<
         let mut services = state.services().take_while(|_| qualified != name);
         services.find(|it| it.name().eq_ignore_ascii_case(&qualified) && it.name().ends_with(name))
     })?;
-    let is_it = !service.spec.is_workload()
+    let is_match = !service.spec.is_workload()
         && state.namespace_of(service.name()) == namespace
         && identity(&service.spec, namespace) == (kind, name);
-    is_it.then_some(service)
+    is_match.then_some(service)
 }
 
 /// Returns the service behind the workload of that kind and name.

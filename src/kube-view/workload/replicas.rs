@@ -15,7 +15,7 @@ use swarmr_state::objects::task::Waiting;
 use swarmr_state::{Node, Service, State, Task};
 
 use super::revision;
-use crate::json::{compact, condition, number, stamp, truth};
+use crate::json::{compact, condition, condition_status, number, stamp};
 use crate::pod::find::is_withheld;
 use crate::pod::template::pod_template;
 
@@ -40,7 +40,7 @@ impl Counts {
         let Some(service) = service else {
             return counts;
         };
-        let is_updated = updated_test(service);
+        let is_updated = is_updated_predicate(service);
         for task in state
             .tasks_of(service.id)
             .filter(|it| is_active(it) && keep(it))
@@ -78,7 +78,7 @@ fn has_been_ready_long_enough(service: &Service, task: &Task) -> bool {
 }
 
 /// Returns a test of whether a task runs the service's current template.
-fn updated_test(service: &Service) -> impl Fn(&Task) -> bool {
+fn is_updated_predicate(service: &Service) -> impl Fn(&Task) -> bool {
     let current = service.spec.workload().map(|it| &it.template_hash);
     let is_settled = service
         .rollout
@@ -166,7 +166,7 @@ pub(super) fn deployment(
             ),
         )
     };
-    let available = condition("Available", truth(is_available), since, why);
+    let available = condition("Available", condition_status(is_available), since, why);
 
     let subject = match workload {
         Some(workload) => format!("ReplicaSet {:?}", revision::name(workload)),
@@ -272,7 +272,7 @@ pub(super) fn daemon_set(
         mut desired,
     ] = [(); 5].map(|()| BTreeSet::new());
     if let Some(service) = service {
-        let is_updated = updated_test(service);
+        let is_updated = is_updated_predicate(service);
         for task in state.tasks_of(service.id).filter(|it| is_active(it)) {
             let node = task.slot.node();
             scheduled.extend(node);
@@ -283,7 +283,7 @@ pub(super) fn daemon_set(
         }
         let open = state
             .nodes()
-            .filter(|it| !service.stopped && gets_task(it, &service.spec));
+            .filter(|it| !service.stopped && is_eligible_node(it, &service.spec));
         desired.extend(open.map(|it| it.id).chain(scheduled.iter().copied()));
     }
     let status = json!({
@@ -306,7 +306,7 @@ pub(super) fn daemon_set(
 }
 
 /// Returns whether the planner gives a node a new task of a global service.
-fn gets_task(node: &Node, spec: &ServiceSpec) -> bool {
+fn is_eligible_node(node: &Node, spec: &ServiceSpec) -> bool {
     let mut taints = node.spec.taints();
     node.takes_tasks()
         && node.unmet_constraint(spec).is_none()

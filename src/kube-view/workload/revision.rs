@@ -85,8 +85,8 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
         let mut template = pod_template(revision.spec, key.0);
         let mut annotations = workload.revision_annotations.clone();
         annotations.remove(LAST_APPLIED);
-        let mut shown = k8s::Workload::edit(&mut object);
-        let mut metadata = shown.metadata();
+        let mut editor = k8s::Workload::edit(&mut object);
+        let mut metadata = editor.metadata();
         metadata
             .owner_references()
             .set(controlled_by(owner_kind, owner_name, &workload.uid));
@@ -103,7 +103,7 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
         if kind == Kind::ReplicaSet {
             let deployment = document.json();
             let deployment = k8s::Deployment::new(&deployment).spec();
-            let mut spec = shown.spec();
+            let mut spec = editor.spec();
             spec.template().set(template);
             spec.template().metadata().labels().insert(hash_label, hash);
             spec.selector().set(deployment.selector().json().clone());

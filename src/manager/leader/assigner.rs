@@ -91,7 +91,7 @@ impl Assigner {
         self.index = state.index();
         self.stamp.revision += 1;
         let changed = self.cache.changed_tasks(state);
-        self.draining.note(state, &changed, self.stamp);
+        self.draining.record_stopping(state, &changed, self.stamp);
         loop {
             let drained = self.draining.drained();
             self.cache.update(state, drained);

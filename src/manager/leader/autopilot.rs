@@ -36,10 +36,13 @@ pub(super) async fn run(store: Store, failures: Failures, over: CancellationToke
 
 /// Runs one reconciliation pass. Returns how long to wait unless the state changes.
 async fn reconcile(store: &Store, state: &State, failures: &Failures) -> Duration {
-    let outlook = outlook(store, state);
-    if outlook.as_ref().is_none_or(|it| it.change.is_none()) {
+    let autopilot_status = autopilot_status(store, state);
+    if autopilot_status
+        .as_ref()
+        .is_none_or(|it| it.change.is_none())
+    {
         failures.clear(ACTIVITY);
-        let wake_at = outlook.and_then(|it| it.wake_at);
+        let wake_at = autopilot_status.and_then(|it| it.wake_at);
         return wake_at.map_or(IDLE_WAIT, |at| (at - store.cluster_time(state)).to_std());
     }
     // Decide only after confirming leadership, on a state that includes all earlier leaders'
@@ -50,7 +53,7 @@ async fn reconcile(store: &Store, state: &State, failures: &Failures) -> Duratio
     RETRY_AFTER
 }
 
-fn outlook(store: &Store, state: &State) -> Option<AutopilotStatus> {
+fn autopilot_status(store: &Store, state: &State) -> Option<AutopilotStatus> {
     let status = store.status();
     let id_of = |member: &swarmr_raft::Member| member.label.parse::<NodeId>().ok();
     let voters = Voters {
@@ -61,7 +64,7 @@ fn outlook(store: &Store, state: &State) -> Option<AutopilotStatus> {
 }
 
 async fn change(store: &Store, state: &State, failures: &Failures) {
-    let Some(AutopilotStatus { change, why, .. }) = outlook(store, state) else {
+    let Some(AutopilotStatus { change, why, .. }) = autopilot_status(store, state) else {
         return;
     };
     let Some((id, role)) = change else { return };
@@ -75,7 +78,7 @@ async fn change(store: &Store, state: &State, failures: &Failures) {
         },
         drain_limit: None,
     };
-    match store.propose_here(op).await {
+    match store.propose_local(op).await {
         Ok((Reply::Rejected(refusal), _)) => {
             tracing::warn!(node = %id, %role, why, %refusal, "autopilot role change rejected");
             failures.failed(ACTIVITY, refusal);

@@ -36,7 +36,7 @@ impl ClockJumps {
         }
         let offset = state.clock_offset().0;
         let offset = Nanos(offset.saturating_add(jump.unwrap_or_default().0));
-        let proposed = store.propose_here(Op::SetClockOffset(offset)).await;
+        let proposed = store.propose_local(Op::SetClockOffset(offset)).await;
         self.in_doubt = proposed.is_err();
         match proposed {
             Ok(_) => self.logged = None,

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_machines_are_named_until_one_has_gone() {
+    fn status_names_both_hosts_until_the_clone_expires() {
         let node = NodeId::from_bits(1);
         let now = Instant::now();
         let mut state = State::default();

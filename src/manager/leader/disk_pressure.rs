@@ -18,7 +18,7 @@ pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
         if let Some(successor) = successor {
             let handed_over = tokio::select! {
                 () = over.cancelled() => return,
-                handed_over = store.hand_over_from_here(successor) => handed_over,
+                handed_over = store.transfer_local_leadership(successor) => handed_over,
             };
             match handed_over {
                 Ok(()) => {

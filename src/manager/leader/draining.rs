@@ -47,7 +47,7 @@ struct Batch {
 impl Draining {
     /// Records which of the `changed` tasks are stopping in `state`. Assignments stamped `stamp` or
     /// later omit them from the backends.
-    pub(super) fn note(&mut self, state: &State, changed: &[TaskId], stamp: Stamp) {
+    pub(super) fn record_stopping(&mut self, state: &State, changed: &[TaskId], stamp: Stamp) {
         for &id in changed {
             let stopping = state.task(id).filter(|task| {
                 task.desired >= DesiredState::Shutdown && !task.has_ended() && task.node.is_some()
@@ -219,21 +219,21 @@ mod tests {
         let mut draining = Draining::default();
         let mut sessions = Sessions::default();
         let mut cache = AssignmentCache::default();
-        draining.note(&state, &cache.changed_tasks(&state), stamp(1));
+        draining.record_stopping(&state, &cache.changed_tasks(&state), stamp(1));
         cache.update(&state, draining.drained());
         sessions.open(NODE, 1, Outbox::default());
         sessions.assign(NODE, cache.assignment(&state, NODE, stamp(1)).unwrap());
         assert!(!draining.confirm(&state, &sessions));
 
         // A later change of the task does not restart its wait.
-        draining.note(&state, &[task], stamp(2));
+        draining.record_stopping(&state, &[task], stamp(2));
         sessions.applied(NODE, stamp(1));
         assert!(draining.confirm(&state, &sessions));
         assert_eq!(*draining.drained(), BTreeSet::from([task]));
         assert_eq!(draining.next_deadline(), None);
 
         report(&mut state, task, TaskState::Shutdown);
-        draining.note(&state, &cache.changed_tasks(&state), stamp(3));
+        draining.record_stopping(&state, &cache.changed_tasks(&state), stamp(3));
         assert!(draining.drained().is_empty());
     }
 
@@ -241,10 +241,10 @@ mod tests {
     fn a_task_that_ends_while_it_waits_leaves_no_deadline() {
         let (mut state, task) = stopping();
         let mut draining = Draining::default();
-        draining.note(&state, &[task], Stamp::default());
+        draining.record_stopping(&state, &[task], Stamp::default());
         assert!(draining.next_deadline().is_some());
         report(&mut state, task, TaskState::Failed);
-        draining.note(&state, &[task], Stamp::default());
+        draining.record_stopping(&state, &[task], Stamp::default());
         assert_eq!(draining.next_deadline(), None);
     }
 }

@@ -57,7 +57,7 @@ async fn check(store: &Store, loads: &LoadReader) -> anyhow::Result<()> {
             continue;
         };
         tracing::info!(%service, "rolling back an update that exceeds its maximum error rate");
-        match store.propose_here(op).await {
+        match store.propose_local(op).await {
             Ok((Reply::Rejected(refusal), _)) => result = Err(refusal.into()),
             Ok(_) => {}
             Err(error) => result = Err(error.into()),

@@ -61,10 +61,10 @@ impl Leader {
                 match *message {
                     ToManager::Heartbeat | ToManager::AskTime(_) => {}
                     ToManager::MayRun(sent) => {
-                        self.asking.insert(node, sent);
+                        self.lease_requests.insert(node, sent);
                     }
                     // If the channel is full, the wake-up request is dropped. The agent repeats it.
-                    ToManager::Called(services) => drop(self.calls.try_send(services)),
+                    ToManager::Called(services) => drop(self.wake_requests.try_send(services)),
                     ToManager::Hello {
                         addr,
                         description,

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_is_reported_with_its_latest_error_from_when_it_lasts_until_it_ends() {
+    fn persistent_failure_is_reported_with_its_latest_error_until_it_ends() {
         let failures = Failures::default();
         let start = Instant::now();
         failures.failed("scheduling", "first");

@@ -108,7 +108,7 @@ async fn raise(
         let entry = next_entry(&state, level, sent);
         let is_last = entry.level == level;
         let nodes: Vec<NodeId> = entry.nodes.iter().map(|(id, _)| *id).collect();
-        match store.propose_here(Op::RaiseLevel(Box::new(entry))).await {
+        match store.propose_local(Op::RaiseLevel(Box::new(entry))).await {
             Ok((Reply::Rejected(why), _)) => return Err(why.into()),
             Ok(_) if is_last => {
                 sent.clear();

@@ -26,15 +26,15 @@ const MISSED_AFTER: Duration = Duration::from_millis(750);
 /// that has sent no message in this term.
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
 /// How long the previous leader is assumed to have been silent when this one is elected.
-const SILENT_BEFORE_ELECTION: Duration = Duration::from_millis(300);
+const UNRESPONSIVE_BEFORE_ELECTION: Duration = Duration::from_millis(300);
 /// A node that has sent no heartbeat for this long is no longer counted as healthy.
-const SILENT_AFTER: Duration = Duration::from_millis(1_000);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(1_000);
 /// A node is down when neither the leader nor the node's gossip neighbours have had a message from
 /// it for this long. If its host is known to be running, it is only marked unreachable. A missing
 /// session alone is not enough: with packet loss, agents need seconds to find a new leader.
 const DOWN_AFTER: Duration = Duration::from_secs(5);
 /// How long a node has already been silent when its neighbours first suspect it.
-const SILENT_BEFORE_SUSPICION: Duration = Duration::from_secs(1);
+const UNRESPONSIVE_BEFORE_SUSPICION: Duration = Duration::from_secs(1);
 /// A node without a session is down after this long, even if its neighbours still reach it.
 const NO_SESSION_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -55,13 +55,13 @@ struct NodeLiveness {
     /// could have received one.
     heard: Instant,
     /// Whether the node has sent a message in this term.
-    met: bool,
+    has_contact: bool,
     /// When this leader learned that the node's neighbours suspect it.
     missed_since: Option<Instant>,
     news: Option<(Option<String>, NodeDescription)>,
     /// Set when this leader proposes to mark the node down or unreachable, whether or not that
     /// commits. Cleared once a change back to `Ready` is committed.
-    given_up: bool,
+    is_down_proposed: bool,
     /// Since when this leader has known that the node is down or unreachable.
     down_since: Option<Instant>,
 }
@@ -72,11 +72,13 @@ impl Liveness {
         let began = Instant::now();
         let silent = |node| {
             let known = NodeLiveness {
-                heard: began.checked_sub(SILENT_BEFORE_ELECTION).unwrap_or(began),
-                met: false,
+                heard: began
+                    .checked_sub(UNRESPONSIVE_BEFORE_ELECTION)
+                    .unwrap_or(began),
+                has_contact: false,
                 missed_since: None,
                 news: None,
-                given_up: false,
+                is_down_proposed: false,
                 down_since: None,
             };
             (node, known)
@@ -103,7 +105,7 @@ impl Liveness {
     pub(super) fn record_contact_at(&mut self, node: NodeId, at: Instant) {
         let known = self.known(node);
         known.heard = known.heard.max(at);
-        known.met = true;
+        known.has_contact = true;
     }
 
     pub(super) fn described(
@@ -123,7 +125,7 @@ impl Liveness {
     pub(super) fn taken(&mut self, news: &[NodeObservation]) {
         for observation in news {
             if matches!(observation.state, Some((NodeState::Ready, _))) {
-                self.known(observation.node).given_up = false;
+                self.known(observation.node).is_down_proposed = false;
             }
         }
     }
@@ -132,7 +134,7 @@ impl Liveness {
     /// has proposed to mark the node down, it grants no lease until a change back to `Ready` is
     /// committed.
     pub(super) fn may_run(&mut self, node: &Node) -> bool {
-        node.status.state == NodeState::Ready && !self.known(node.id).given_up
+        node.status.state == NodeState::Ready && !self.known(node.id).is_down_proposed
     }
 
     /// Returns a `NodeFenced` operation for each node that has been down for so long that it must
@@ -159,7 +161,7 @@ impl Liveness {
     }
 
     /// Returns, for each node that `news` declares down, the time since its last message.
-    pub(super) fn silences(&mut self, news: &[NodeObservation]) -> Vec<(NodeId, Nanos)> {
+    pub(super) fn unresponsive_times(&mut self, news: &[NodeObservation]) -> Vec<(NodeId, Nanos)> {
         let down = news
             .iter()
             .filter(|it| matches!(it.state, Some((NodeState::Down, _))));
@@ -238,22 +240,26 @@ impl Liveness {
         let missed_for = known.missed_since.map(|since| since.elapsed());
         let absence = absence.zip(missed_for);
         let silence = known.heard.elapsed();
-        let verdict = with_grace(evaluate(silence, known.met, absence), silence, grace);
+        let verdict = with_grace(
+            evaluate(silence, known.has_contact, absence),
+            silence,
+            grace,
+        );
         let is = node.status.state;
         observation.state = match verdict {
             Verdict::Down(why) if is != NodeState::Down && silence >= tolerated => {
-                known.given_up = true;
+                known.is_down_proposed = true;
                 Some((NodeState::Down, why.to_owned()))
             }
             Verdict::Unreachable if is == NodeState::Ready && silence >= tolerated => {
-                known.given_up = true;
+                known.is_down_proposed = true;
                 Some((NodeState::Unknown, NodeStatus::UNREACHABLE.to_owned()))
             }
             // A node that has left never becomes ready again: its messages were sent before it
             // left.
             Verdict::Ready
                 if (is != NodeState::Ready
-                    || known.given_up
+                    || known.is_down_proposed
                     || node.status.message != status_message)
                     && !node.status.has_left() =>
             {
@@ -261,20 +267,20 @@ impl Liveness {
             }
             Verdict::Down(_) | Verdict::Unreachable | Verdict::Ready | Verdict::Unsure => None,
         };
-        let something = observation.state.is_some()
+        let has_change = observation.state.is_some()
             || observation.description.is_some()
             || observation.addr.is_some();
-        something.then_some(observation)
+        has_change.then_some(observation)
     }
 
     fn known(&mut self, node: NodeId) -> &mut NodeLiveness {
         let last_check = self.last_check;
         self.nodes.entry(node).or_insert_with(|| NodeLiveness {
             heard: last_check,
-            met: false,
+            has_contact: false,
             missed_since: None,
             news: None,
-            given_up: false,
+            is_down_proposed: false,
             down_since: None,
         })
     }
@@ -326,25 +332,32 @@ fn with_grace(verdict: Verdict, silence: Duration, grace: Option<Duration>) -> V
 }
 
 /// Decides from its silence whether a node is ready or down. `silence` counts from the node's last
-/// message, or from the start of the term if it has sent none (`met` is false). `absence` is
+/// message, or from the start of the term if it has sent none (`has_contact` is false). `absence` is
 /// gossip's report that the node is missing, with the age of that report.
-fn evaluate(silence: Duration, met: bool, absence: Option<(Absence, Duration)>) -> Verdict {
-    let missed = silence >= if met { MISSED_AFTER } else { CONNECT_WITHIN };
+fn evaluate(silence: Duration, has_contact: bool, absence: Option<(Absence, Duration)>) -> Verdict {
+    let missed = silence
+        >= if has_contact {
+            MISSED_AFTER
+        } else {
+            CONNECT_WITHIN
+        };
     match absence.map(|(absence, _)| absence) {
         Some(Absence::Silent) if missed => {
             return Verdict::Down("no response from the node or its kernel");
         }
         // Its neighbours already waited out the grace period before this leader was elected.
-        Some(Absence::Unresponsive) if missed && !met => return Verdict::Down(HEARTBEAT_FAILURE),
+        Some(Absence::Unresponsive) if missed && !has_contact => {
+            return Verdict::Down(HEARTBEAT_FAILURE);
+        }
         _ => {}
     }
     let missed_by_all = absence.map_or(Duration::ZERO, |(_, age)| {
-        silence.min(age + SILENT_BEFORE_SUSPICION)
+        silence.min(age + UNRESPONSIVE_BEFORE_SUSPICION)
     });
     if missed_by_all >= DOWN_AFTER || silence >= NO_SESSION_TIMEOUT {
         return Verdict::Down(HEARTBEAT_FAILURE);
     }
-    if met && silence < SILENT_AFTER {
+    if has_contact && silence < UNRESPONSIVE_AFTER {
         Verdict::Ready
     } else {
         Verdict::Unsure
@@ -357,9 +370,9 @@ const HEARTBEAT_FAILURE: &str = "heartbeat failure";
 mod tests {
     use super::*;
 
-    fn verdict(milliseconds: u64, met: bool, absence: Option<Absence>) -> Verdict {
+    fn verdict(milliseconds: u64, has_contact: bool, absence: Option<Absence>) -> Verdict {
         let silence = Duration::from_millis(milliseconds);
-        evaluate(silence, met, absence.map(|it| (it, silence)))
+        evaluate(silence, has_contact, absence.map(|it| (it, silence)))
     }
 
     #[test]
@@ -399,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_power_is_down_as_soon_as_its_neighbours_agree() {
+    fn powered_off_node_is_down_once_gossip_confirms_it() {
         let silent = Some(Absence::Silent);
         assert!(matches!(verdict(800, true, silent), Verdict::Down(_)));
         assert!(matches!(verdict(600, false, silent), Verdict::Down(_)));
@@ -432,17 +445,17 @@ mod tests {
     }
 
     #[test]
-    fn one_moment_of_doubt_is_no_death_for_a_node_that_has_no_session_yet() {
+    fn brief_suspicion_does_not_mark_a_node_without_session_down() {
         let moment = Duration::from_millis(10);
-        for met in [true, false] {
+        for has_contact in [true, false] {
             let silence = Duration::from_secs(7);
-            let verdict = evaluate(silence, met, Some((Absence::Suspected, moment)));
+            let verdict = evaluate(silence, has_contact, Some((Absence::Suspected, moment)));
             assert_eq!(verdict, Verdict::Unsure);
         }
     }
 
     #[test]
-    fn a_node_that_only_its_leader_misses_is_given_longer() {
+    fn node_unreachable_only_from_the_leader_gets_a_longer_timeout() {
         assert_eq!(verdict(19_000, true, None), Verdict::Unsure);
         assert!(matches!(verdict(20_000, true, None), Verdict::Down(_)));
     }

@@ -63,7 +63,7 @@ pub(crate) use self::sessions::{Outbox, SessionId};
 /// Capacity of the session event queue: enough for a burst from every node of a large cluster.
 const INBOX: usize = 4_096;
 /// Interval between liveness checks.
-const LIVENESS_EVERY: Duration = Duration::from_millis(100);
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay before retrying a proposal that found no quorum.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
@@ -121,9 +121,9 @@ pub(crate) struct Leader {
     reporter: Reporter,
     transfers: TransferReporter,
     /// Pending lease requests for strict services, with each node's send time.
-    asking: BTreeMap<NodeId, u64>,
+    lease_requests: BTreeMap<NodeId, u64>,
     /// Services to wake from zero replicas.
-    calls: WakeRequests,
+    wake_requests: WakeRequests,
 }
 
 /// Spawns the leader's tasks, which run until `over` is cancelled. Returns the handle for sessions.
@@ -137,7 +137,7 @@ pub(crate) fn lead(
 ) -> LeaderHandle {
     let me = store.here();
     let (inbox, events) = mpsc::channel(INBOX);
-    let (calls, called) = scaling::calls();
+    let (wake_requests, wake_receiver) = scaling::wake_requests();
     let failures = Failures::default();
     let reporter = Reporter::start(store.clone(), failures.clone(), tracker, over.clone());
     let transfers = TransferReporter::start(store.clone(), failures.clone(), tracker, over.clone());
@@ -170,7 +170,7 @@ pub(crate) fn lead(
     tracker.spawn_critical(scaling::run(
         store.clone(),
         loads,
-        called,
+        wake_receiver,
         failures.clone(),
         over.clone(),
     ));
@@ -189,8 +189,8 @@ pub(crate) fn lead(
         liveness,
         reporter,
         transfers,
-        asking: BTreeMap::new(),
-        calls,
+        lease_requests: BTreeMap::new(),
+        wake_requests,
     };
     // A pass over a large cluster computes for a long time.
     let work = own_thread::run(leader.run(events));
@@ -215,12 +215,12 @@ impl Leader {
             tokio::time::sleep(RETRY_AFTER).await;
         }
         let mut published = self.store.watch();
-        let mut liveness = tokio::time::interval(LIVENESS_EVERY);
+        let mut liveness = tokio::time::interval(LIVENESS_INTERVAL);
         liveness.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             self.answer().await;
             let state = published.borrow_and_update().clone();
-            let wake = self.turn(&state).await;
+            let wake = self.run_pass(&state).await;
             let wake = wake.unwrap_or_else(|| Instant::now() + Duration::from_secs(3_600));
             tokio::select! {
                 changed = published.changed() => if changed.is_err() { break },
@@ -238,13 +238,13 @@ impl Leader {
     /// Grants the pending lease requests of nodes that this leader has not declared down.
     /// Leadership is confirmed first, because a newer leader may have declared those nodes down.
     async fn answer(&mut self) {
-        if self.asking.is_empty() || self.store.raft().read_barrier().await.is_err() {
+        if self.lease_requests.is_empty() || self.store.raft().read_barrier().await.is_err() {
             // Nodes retry every second.
-            self.asking.clear();
+            self.lease_requests.clear();
             return;
         }
         let state = self.store.state();
-        for (node, sent) in std::mem::take(&mut self.asking) {
+        for (node, sent) in std::mem::take(&mut self.lease_requests) {
             if state.node(node).is_some_and(|it| self.liveness.may_run(it)) {
                 self.sessions.grant_lease(node, sent);
             }
@@ -253,7 +253,7 @@ impl Leader {
 
     /// Commits the next batch of planned changes, and sends assignments. Returns when the next turn
     /// is due if nothing else happens.
-    async fn turn(&mut self, state: &State) -> Option<Instant> {
+    async fn run_pass(&mut self, state: &State) -> Option<Instant> {
         if !self.clock_jumps.settle(&self.store, state).await {
             // The rest of the plan has timestamps from before the jump.
             self.planner.abandon_plan();
@@ -265,7 +265,9 @@ impl Leader {
         let begun = Instant::now();
         let assign_at = self.assigner.run(&state, &mut self.sessions);
         if is_change {
-            self.store.counters().worked(Stage::Assign, begun.elapsed());
+            self.store
+                .counters()
+                .record_stage(Stage::Assign, begun.elapsed());
         }
         let plan_at = if is_change || begun < self.retry_at {
             Some(self.retry_at)
@@ -286,15 +288,17 @@ impl Leader {
             self.failures.clear(SCHEDULING);
             return false;
         }
-        self.store.counters().worked(Stage::Plan, begun.elapsed());
+        self.store
+            .counters()
+            .record_stage(Stage::Plan, begun.elapsed());
         tracing::debug!(changes = changes.len(), index = state.index(), "planned");
         let begun = Instant::now();
-        let error = match self.store.propose_here(Op::Plan(changes)).await {
+        let error = match self.store.propose_local(Op::Plan(changes)).await {
             Ok((Reply::Planned { taken, skipped }, _)) => {
-                self.store.counters().planned(taken, skipped);
+                self.store.counters().record_changes(taken, skipped);
                 self.store
                     .counters()
-                    .worked(Stage::Propose, begun.elapsed());
+                    .record_stage(Stage::Propose, begun.elapsed());
                 self.planner.committed(state, taken);
                 self.failures.clear(SCHEDULING);
                 return true;
@@ -321,7 +325,7 @@ impl Leader {
             self.handle_events(events, event);
         }
         for op in self.liveness.fenced(state) {
-            if let Err(error) = self.store.propose_here(op).await {
+            if let Err(error) = self.store.propose_local(op).await {
                 tracing::debug!(?error, "cannot record that a node is fenced");
             }
         }
@@ -332,11 +336,11 @@ impl Leader {
                 .status_message(state, node, now)
                 .unwrap_or_default()
         };
-        let news: Vec<NodeObservation> = self.liveness.check(state, status_message);
-        if news.is_empty() {
+        let observations: Vec<NodeObservation> = self.liveness.check(state, status_message);
+        if observations.is_empty() {
             return self.failures.clear(NODE_STATUS);
         }
-        for observation in &news {
+        for observation in &observations {
             if let Some((node_state, message)) = &observation.state {
                 tracing::info!(node = %observation.node, ?node_state, why = message, "node");
                 if *node_state == NodeState::Down {
@@ -344,24 +348,24 @@ impl Leader {
                 }
             }
         }
-        let mut queue = VecDeque::from(news);
+        let mut queue = VecDeque::from(observations);
         while !queue.is_empty() {
-            let news = batch::take(&mut queue);
+            let observations = batch::take(&mut queue);
             match self
                 .store
-                .propose_here(Op::ObserveNodes(news.clone()))
+                .propose_local(Op::ObserveNodes(observations.clone()))
                 .await
             {
                 Ok((Reply::Rejected(why), _)) => self.failures.failed(NODE_STATUS, why),
                 Ok(_) => {
                     self.failures.clear(NODE_STATUS);
-                    self.liveness.taken(&news);
-                    self.note_silences(state, &news).await;
+                    self.liveness.taken(&observations);
+                    self.record_unresponsive_times(state, &observations).await;
                 }
                 Err(LocalProposeError::NotLeader) => {}
                 Err(error) => {
                     self.failures.failed(NODE_STATUS, error);
-                    self.liveness.requeue(news);
+                    self.liveness.requeue(observations);
                 }
             }
         }
@@ -370,12 +374,16 @@ impl Leader {
     /// Records how long the nodes that were just declared down had been silent, so that
     /// `--replace-after` counts from their last message. If this write is lost, it counts from when
     /// they were declared down, which only delays the replacement.
-    async fn note_silences(&mut self, state: &State, news: &[NodeObservation]) {
-        let silences = self.liveness.silences(news);
-        if silences.is_empty() || state.level() < ClusterVersion::THIRD {
+    async fn record_unresponsive_times(&mut self, state: &State, observations: &[NodeObservation]) {
+        let unresponsive_times = self.liveness.unresponsive_times(observations);
+        if unresponsive_times.is_empty() || state.level() < ClusterVersion::THIRD {
             return;
         }
-        if let Err(error) = self.store.propose_here(Op::NoteSilences(silences)).await {
+        if let Err(error) = self
+            .store
+            .propose_local(Op::NoteSilences(unresponsive_times))
+            .await
+        {
             tracing::debug!(?error, "cannot record how long nodes were unresponsive");
         }
     }

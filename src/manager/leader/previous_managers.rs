@@ -45,7 +45,7 @@ async fn notify(store: &Store, previous: &FormerManager, request: &ControlReques
     match ask(store.pool(), node, addr, request, RESPONSE_DEADLINE).await {
         Ok(ControlResponse::Done) => {
             tracing::info!(%node, "notified a previous manager that the cluster was recovered without it");
-            let notified = store.propose_here(Op::FormerManagerTold { node }).await;
+            let notified = store.propose_local(Op::FormerManagerTold { node }).await;
             if let Err(error) = notified {
                 tracing::debug!(?error, "cannot record the notification; will retry");
             }

@@ -67,7 +67,7 @@ async fn run(store: Store, pending: watch::Sender<Pending>, failures: Failures) 
             let batch = batch::take(&mut queue);
             // Retry for the rest of the term, because the agents consider these reports delivered.
             loop {
-                match store.propose_here(Op::Report(batch.clone())).await {
+                match store.propose_local(Op::Report(batch.clone())).await {
                     Ok(_) => break failures.clear(ACTIVITY),
                     Err(LocalProposeError::NotLeader) => return,
                     Err(error) => failures.failed(ACTIVITY, error),

@@ -39,7 +39,7 @@ pub(super) async fn run(store: Store, failures: Failures, over: CancellationToke
         if let Some(end) = end {
             let proposed = tokio::select! {
                 () = over.cancelled() => return,
-                proposed = store.propose_here(end) => proposed,
+                proposed = store.propose_local(end) => proposed,
             };
             match proposed {
                 Ok(_) => tracing::info!(

@@ -29,14 +29,14 @@ const WAKE_QUEUE: usize = 64;
 /// waiting on some node.
 pub(super) type WakeRequests = mpsc::Sender<BTreeSet<ServiceId>>;
 
-pub(super) fn calls() -> (WakeRequests, mpsc::Receiver<BTreeSet<ServiceId>>) {
+pub(super) fn wake_requests() -> (WakeRequests, mpsc::Receiver<BTreeSet<ServiceId>>) {
     mpsc::channel(WAKE_QUEUE)
 }
 
 pub(super) async fn run(
     store: Store,
     loads: Arc<LoadReader>,
-    called: mpsc::Receiver<BTreeSet<ServiceId>>,
+    wake_receiver: mpsc::Receiver<BTreeSet<ServiceId>>,
     failures: Failures,
     over: CancellationToken,
 ) {
@@ -44,7 +44,7 @@ pub(super) async fn run(
     let working = async {
         tokio::join!(
             recheck(&store, &loads, &failures),
-            wake_called(&store, called, &failures)
+            wake_requested_services(&store, wake_receiver, &failures)
         )
     };
     tokio::select! {
@@ -77,12 +77,12 @@ async fn recheck(store: &Store, loads: &LoadReader, failures: &Failures) {
     }
 }
 
-async fn wake_called(
+async fn wake_requested_services(
     store: &Store,
-    mut called: mpsc::Receiver<BTreeSet<ServiceId>>,
+    mut wake_receiver: mpsc::Receiver<BTreeSet<ServiceId>>,
     failures: &Failures,
 ) {
-    while let Some(services) = called.recv().await {
+    while let Some(services) = wake_receiver.recv().await {
         let state = store.state();
         let now = store.cluster_time(&state);
         let woken = services.iter().filter_map(|id| wake(&state, *id, now));
@@ -106,7 +106,7 @@ async fn propose(store: &Store, mut found: VecDeque<ServiceScaling>, failures: &
     while !found.is_empty() {
         let op = Op::ScaleServices(batch::take(&mut found));
         // No retry is needed, because the next pass reaches the same decisions.
-        match store.propose_here(op).await {
+        match store.propose_local(op).await {
             Ok((Reply::Rejected(refusal), _)) => return failures.failed(ACTIVITY, refusal),
             Ok(_) => {}
             Err(error) => return failures.failed(ACTIVITY, error),

@@ -70,7 +70,7 @@ async fn run(store: Store, pending: watch::Sender<Pending>, failures: Failures) 
             loop {
                 let report = report.clone();
                 match store
-                    .propose_here(Op::ReportTransfer { node, report })
+                    .propose_local(Op::ReportTransfer { node, report })
                     .await
                 {
                     Ok(_) => break failures.clear(ACTIVITY),

@@ -45,7 +45,7 @@ pub(super) async fn stream(
             if level >= ClusterVersion::THIRD {
                 chunks(old.as_deref(), &new)
             } else {
-                whole(&new).map(|frame| vec![frame])
+                encode_full(&new).map(|frame| vec![frame])
             }
         });
         let encoded = encoded.await;
@@ -84,7 +84,7 @@ fn chunks(old: Option<&AssignmentParts>, new: &AssignmentParts) -> anyhow::Resul
 }
 
 /// Encodes an assignment for an agent that does not support differences.
-fn whole(assignment: &AssignmentParts) -> anyhow::Result<Bytes> {
+fn encode_full(assignment: &AssignmentParts) -> anyhow::Result<Bytes> {
     let frame = frame(&ToAgent::Assign(Box::new(
         assignment.clone().into_assignment(),
     )))?;

@@ -29,9 +29,9 @@ const HELLO_DEADLINE: Duration = Duration::from_secs(3);
 /// Interval between the leader's heartbeats to an agent.
 const HEARTBEAT: Duration = Duration::from_millis(400);
 /// Interval between heartbeats to the agent on the leader's own node.
-const HEARTBEAT_OWN: Duration = Duration::from_millis(700);
+const LOCAL_HEARTBEAT: Duration = Duration::from_millis(700);
 /// A session is closed after this long without a message. Agents send a heartbeat every 250 ms.
-const SILENCE_MAX: Duration = Duration::from_secs(6);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// How long to wait for the agent to read a final message.
 const FINAL_MESSAGE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -62,11 +62,11 @@ pub(crate) async fn serve(
         return;
     };
     // After a linearizable read, a node that is not in the state has really been removed.
-    let knows_all = |state: &State| state.cluster().is_some();
+    let has_cluster = |state: &State| state.cluster().is_some();
     if store
         .read()
         .await
-        .is_ok_and(|state| knows_all(&state) && state.node(node).is_none())
+        .is_ok_and(|state| has_cluster(&state) && state.node(node).is_none())
     {
         send_final(&connection, &mut sender, ToAgent::Removed).await;
         return;
@@ -109,7 +109,7 @@ pub(crate) async fn serve(
     // The error can be ignored, because the `select!` below also detects a closed inbox.
     let _ = handle.inbox.send(event).await;
     let own = leader_of(&store).is_some_and(|leader| leader.node == node);
-    let beat = if own { HEARTBEAT_OWN } else { HEARTBEAT };
+    let beat = if own { LOCAL_HEARTBEAT } else { HEARTBEAT };
     let asked = watch::Sender::new(None);
     let (frames, queued) = mpsc::channel(1);
     let ended = tokio::select! {
@@ -166,7 +166,7 @@ async fn receive_loop(
     asked: &watch::Sender<Option<Timestamp>>,
 ) -> &'static str {
     loop {
-        let frame = match timeout(SILENCE_MAX, receiver.recv()).await {
+        let frame = match timeout(IDLE_TIMEOUT, receiver.recv()).await {
             Err(_) => return "agent heartbeat timed out",
             Ok(Err(error @ FrameError::TooLarge { .. })) => {
                 tracing::warn!(%node, %error, "closing the session of a node that sent an oversized message");
@@ -202,12 +202,12 @@ async fn send_loop(
     mut may_run: watch::Receiver<Option<u64>>,
     mut asked: watch::Receiver<Option<Timestamp>>,
     store: &Store,
-    every: Duration,
+    interval: Duration,
 ) -> &'static str {
     let Ok(heartbeat) = codec::encode(&ToAgent::Heartbeat).map(Bytes::from) else {
         return "cannot encode the heartbeat";
     };
-    let mut beat = tokio::time::interval_at(Instant::now() + every, every);
+    let mut beat = tokio::time::interval_at(Instant::now() + interval, interval);
     beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let frame = tokio::select! {

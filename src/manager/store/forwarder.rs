@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::Leader;
-use crate::peers::{PeerCallError, ask, ask_encoded, encode_request};
+use crate::peers::{PeerCallError, ask, encode_request, send_encoded};
 
 /// Maximum size of a batch. A larger proposal is sent alone.
 const BATCH_BYTES: usize = 1 << 20;
@@ -98,7 +98,7 @@ async fn send(pool: Pool, mut batch: Vec<Queued>) {
     let requests: Vec<Bytes> = batch.iter().map(|it| it.request.clone()).collect();
     let call = async {
         match <[Bytes; 1]>::try_from(requests) {
-            Ok([request]) => ask_encoded(&pool, node, &addr, request, left).await,
+            Ok([request]) => send_encoded(&pool, node, &addr, request, left).await,
             Err(requests) => {
                 let question = ControlRequest::ProposeBatch(requests);
                 ask(&pool, node, &addr, &question, left).await

@@ -139,9 +139,9 @@ impl Store {
             .missing
             .borrow()
             .refuse_at(requested_at, || self.voters());
-        let is_in_vain =
+        let is_futile =
             refuse_at.is_some_and(|at| at <= Instant::now()) && !self.has_majority_contact();
-        requested_at.elapsed() < timeout_after && !is_in_vain
+        requested_at.elapsed() < timeout_after && !is_futile
     }
 
     /// Resolves when a request made at `requested_at` should fail because the majority is missing.
@@ -181,7 +181,7 @@ impl Store {
     }
 
     /// Returns whether the presumed leader has stopped responding.
-    fn is_silent(&self, leader: NodeId) -> bool {
+    fn is_unresponsive(&self, leader: NodeId) -> bool {
         self.missing.borrow().since(leader).is_some() && !self.has_raft_contact()
     }
 
@@ -195,7 +195,7 @@ impl Store {
 
     /// Returns whether this manager follows another manager as its leader. Returns false after a
     /// fatal error.
-    fn follows(&self) -> bool {
+    fn is_follower(&self) -> bool {
         let status = self.raft.watch();
         let status = status.borrow();
         let leader = status.leader.as_ref();
@@ -206,18 +206,18 @@ impl Store {
     async fn leader_changed(&self, node: NodeId) {
         let label = node.to_string();
         let mut status = self.raft.watch();
-        let follows = |status: &Status| {
+        let is_follower = |status: &Status| {
             status
                 .leader
                 .as_ref()
                 .is_some_and(|leader| leader.label == label)
         };
         // An error means that the local Raft member has stopped, so it has no leader.
-        let _ = status.wait_for(|status| !follows(status)).await;
+        let _ = status.wait_for(|status| !is_follower(status)).await;
     }
 
     /// Waits for a status change, or for the retry delay.
-    async fn leadership_moves(&self) {
+    async fn wait_for_status_change(&self) {
         let mut status = self.raft.watch();
         status.mark_unchanged();
         tokio::select! {
@@ -255,7 +255,7 @@ impl Store {
                 Ok(Err(
                     ReadError::NotLeader { .. } | ReadError::NoQuorum | ReadError::TimedOut,
                 )) if Instant::now() < deadline => {
-                    self.leadership_moves().await;
+                    self.wait_for_status_change().await;
                 }
                 Ok(Err(_)) | Err(_) => return Err(Unavailable::NoQuorum(self.no_leader())),
             }
@@ -269,7 +269,7 @@ impl Store {
             |why: String| Unavailable::NoQuorum(format!("leadership transfer failed: {why}"));
         match self.remote_leader(deadline).await? {
             None => self
-                .hand_over_from_here(to)
+                .transfer_local_leadership(to)
                 .await
                 .map_err(|error| failed(format!("{error:#}"))),
             Some(leader) if leader.node == to => Ok(()),
@@ -288,7 +288,7 @@ impl Store {
         }
     }
 
-    pub(crate) async fn hand_over_from_here(&self, to: NodeId) -> anyhow::Result<()> {
+    pub(crate) async fn transfer_local_leadership(&self, to: NodeId) -> anyhow::Result<()> {
         let status = self.raft.status();
         let label = to.to_string();
         let member = status.members.iter().find(|member| member.label == label);

@@ -77,7 +77,7 @@ impl Store {
                 }
                 Attempt::Failed(error) => error,
                 Attempt::NotTaken(_) if self.may_wait(requested_at, timeout_after) => {
-                    self.leadership_moves().await;
+                    self.wait_for_status_change().await;
                     continue;
                 }
                 Attempt::NotTaken(why) => {
@@ -97,7 +97,7 @@ impl Store {
     async fn propose_once(&self, proposal: &Proposal, requested_at: Instant) -> Attempt {
         // A follower does not try its local Raft member, which would refuse only after a round trip
         // to the Raft thread.
-        if !self.follows()
+        if !self.is_follower()
             && let Some(outcome) = self.propose_as_leader(proposal, requested_at).await
         {
             return outcome;
@@ -137,14 +137,14 @@ impl Store {
         requested_at: Instant,
     ) -> Option<Attempt> {
         let begun = Instant::now();
-        let in_vain = async {
+        let give_up = async {
             sleep_until(begun + self.timeouts().assume_appended).await;
             self.majority_lost(requested_at).await;
         };
         let here = tokio::select! {
             biased;
             here = self.propose_for(proposal.clone()) => here,
-            () = in_vain => {
+            () = give_up => {
                 let why = "this manager is the leader but lost contact with a majority of managers".to_owned();
                 return Some(Attempt::Lost(why));
             }
@@ -170,7 +170,7 @@ impl Store {
             return Ok(None);
         };
         // A stale connection would accept the request without delivering it.
-        if self.is_silent(leader.node) {
+        if self.is_unresponsive(leader.node) {
             bail!("the leader, node {}, is not responding", leader.node);
         }
         let left = deadline.saturating_duration_since(Instant::now());
@@ -237,7 +237,7 @@ impl Store {
     }
 
     /// Proposes an internal operation. Works only on the leader.
-    pub(crate) async fn propose_here(&self, op: Op) -> Result<(Reply, u64), LocalProposeError> {
+    pub(crate) async fn propose_local(&self, op: Op) -> Result<(Reply, u64), LocalProposeError> {
         self.propose_for(Proposal { op, origin: None }).await
     }
 

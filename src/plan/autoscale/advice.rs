@@ -49,7 +49,7 @@ impl Advice {
         let all_report = needs.iter().all(|need| need.replicas.is_some());
         let has_work = |need: &Need| need.is_custom && need.mean != Some(0.0);
         let is_idle = is_idle && bounds.min == 0 && !needs.iter().any(has_work);
-        let wanted = match highest {
+        let desired = match highest {
             // Without tasks there are no metrics. An incoming connection wakes the service.
             _ if present == 0 || is_idle => 0,
             // Without targets, only the bounds determine the count.
@@ -60,12 +60,12 @@ impl Advice {
             present,
             bounds,
             needs,
-            replicas: bounds.nearest(wanted),
+            replicas: bounds.nearest(desired),
             held: None,
             is_idle,
             change: None,
         };
-        if wanted > 0 && !all_report && advice.replicas < present {
+        if desired > 0 && !all_report && advice.replicas < present {
             advice.hold(present, Restraint::Silence);
         }
         advice
@@ -79,8 +79,12 @@ impl Advice {
 
     /// Returns a short reason for the change of the replica count.
     pub fn why(&self, window: Nanos) -> String {
-        let asks = |need: &&Need| need.replicas.is_some();
-        let highest = self.needs.iter().filter(asks).max_by_key(|it| it.replicas);
+        let has_recommendation = |need: &&Need| need.replicas.is_some();
+        let highest = self
+            .needs
+            .iter()
+            .filter(has_recommendation)
+            .max_by_key(|it| it.replicas);
         let to = self.replicas;
         let Bounds { min, max } = self.bounds;
         match highest {

@@ -23,9 +23,9 @@ use swarmr_state::command::ServiceScaling;
 use swarmr_state::{Service, State};
 
 /// The rate limit for scaling up: within this period, the replica count may double or grow by
-/// `ADDED`, whichever is more.
-const PERIOD: Nanos = Nanos::from_secs(15);
-const ADDED: u64 = 4;
+/// `SCALE_UP_STEP`, whichever is more.
+const SCALE_UP_PERIOD: Nanos = Nanos::from_secs(15);
+const SCALE_UP_STEP: u64 = 4;
 
 /// The metrics of one task, as far as they are known.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -72,9 +72,11 @@ pub fn autoscale(
         scaling.note(now, advice.replicas, present, window);
     }
     if advice.replicas > present {
-        let before = scaling.before(Timestamp(now.0.saturating_sub(PERIOD.0)));
+        let before = scaling.before(Timestamp(now.0.saturating_sub(SCALE_UP_PERIOD.0)));
         let before = before.unwrap_or(present);
-        let most = before.saturating_mul(2).max(before.saturating_add(ADDED));
+        let most = before
+            .saturating_mul(2)
+            .max(before.saturating_add(SCALE_UP_STEP));
         let most = most.max(advice.bounds.min).max(present);
         if advice.replicas > most {
             advice.hold(most, Restraint::Pace);

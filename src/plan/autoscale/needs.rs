@@ -42,7 +42,7 @@ pub(super) fn of(
 ) -> Vec<Need> {
     let present = service.spec.replicas().unwrap_or(0);
     let need = |(measure, target): (Measure<'_>, f64)| {
-        let mut work = Work::default();
+        let mut work = TotalLoad::default();
         for task in serving(state, service) {
             let metrics = measured.get(&task.id);
             if let Some(value) = metrics.and_then(|it| metric_value(service, task, it, measure)) {
@@ -71,7 +71,7 @@ pub(super) fn of(
 
 /// The total load of a service's tasks, in units of the per-task target.
 #[derive(Default)]
-struct Work {
+struct TotalLoad {
     all: f64,
     /// Lower bound of the total load: a task that is warming up counts with at most the target
     /// load.
@@ -84,7 +84,7 @@ struct Work {
     slots: BTreeSet<Slot>,
 }
 
-impl Work {
+impl TotalLoad {
     fn add(&mut self, slot: Slot, work: f64, starts: bool) {
         self.all += work;
         self.least += if starts { work.min(1.0) } else { work };
@@ -95,8 +95,8 @@ impl Work {
     /// Returns the replica count for this load, given `present` replicas. Tasks without metrics are
     /// assumed to be idle for scaling up, and to be at the target for scaling down.
     fn needs(&self, present: u64) -> u64 {
-        let silent = present.saturating_sub(self.slots.len() as u64);
-        let most = self.most + silent as f64;
+        let unreported = present.saturating_sub(self.slots.len() as u64);
+        let most = self.most + unreported as f64;
         let whole = |tasks: f64| (tasks - 1e-6).ceil() as u64;
         if self.least > present as f64 * (1.0 + TOLERANCE) {
             whole(self.least)
@@ -149,16 +149,20 @@ impl fmt::Display for Need {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let measure = &self.measure;
         let unit = self.unit;
-        let target = short(self.target);
+        let target = format_compact(self.target);
         match self.mean {
-            Some(mean) => write!(f, "{measure} {}{unit} (target {target}{unit})", short(mean)),
+            Some(mean) => write!(
+                f,
+                "{measure} {}{unit} (target {target}{unit})",
+                format_compact(mean)
+            ),
             None => write!(f, "{measure} unknown (target {target}{unit})"),
         }
     }
 }
 
 /// Formats a number without decimals from ten upwards, and with at most two below that.
-fn short(value: f64) -> String {
+fn format_compact(value: f64) -> String {
     if value >= 10.0 {
         return format!("{value:.0}");
     }
@@ -172,7 +176,7 @@ mod tests {
 
     /// Returns the replica count for tasks with the given loads, each marked as warming up or not.
     fn needs(tasks: &[(f64, bool)], present: u64) -> u64 {
-        let mut work = Work::default();
+        let mut work = TotalLoad::default();
         for (number, (figure, starts)) in (1..).zip(tasks) {
             work.add(Slot::Replica(number), *figure, *starts);
         }
@@ -180,8 +184,8 @@ mod tests {
     }
 
     #[test]
-    fn work_is_shared_among_as_many_as_it_takes() {
-        for (each, reporting, present, wanted) in [
+    fn needed_replicas_follow_the_total_load() {
+        for (each, reporting, present, expected) in [
             (1.0, 3, 3, 3),
             // Within a tenth of the target, either way.
             (1.09, 3, 3, 3),
@@ -197,7 +201,7 @@ mod tests {
             (2.0, 3, 5, 6),
         ] {
             let found = needs(&vec![(each, false); reporting], present);
-            assert_eq!(found, wanted, "{each} {reporting} {present}");
+            assert_eq!(found, expected, "{each} {reporting} {present}");
         }
     }
 
@@ -211,7 +215,7 @@ mod tests {
 
     #[test]
     fn values_use_only_the_digits_needed() {
-        let reporting = [0.0, 0.045, 0.5, 7.0, 9.999, 85.4].map(short);
+        let reporting = [0.0, 0.045, 0.5, 7.0, 9.999, 85.4].map(format_compact);
         assert_eq!(reporting, ["0", "0.04", "0.5", "7", "10", "85"]);
     }
 }

@@ -93,7 +93,7 @@ fn simulate(
     }
     for _ in 0..ROUNDS_MAX {
         let wake = simulation.plan();
-        let acted = simulation.act();
+        let acted = simulation.advance_containers();
         if simulation.is_exhausted() {
             simulation.outcome.cut_short = true;
             break;
@@ -111,7 +111,7 @@ fn simulate(
 
 pub(super) struct Simulation {
     pub(super) state: State,
-    /// The service that [`Self::plan`] and [`Self::act`] work on.
+    /// The service that [`Self::plan`] and [`Self::advance_containers`] work on.
     pub(super) service: ServiceId,
     begin: Timestamp,
     now: Timestamp,
@@ -177,7 +177,7 @@ impl Simulation {
             // Apply the changes one by one, so that each is described against the state that it
             // applies to.
             for change in result.changes {
-                self.note(&change);
+                self.record_change(&change);
                 self.apply(Op::Plan(vec![change]));
             }
         }
@@ -185,7 +185,7 @@ impl Simulation {
 
     /// Advances every container of the service towards its desired state. Returns whether any
     /// changed.
-    pub(super) fn act(&mut self) -> bool {
+    pub(super) fn advance_containers(&mut self) -> bool {
         let mut reports = Vec::new();
         let mut tasks: Vec<_> = self.state.tasks_of(self.service).collect();
         tasks.sort_by_key(|task| (task.slot, task.meta.created_at));
@@ -239,19 +239,19 @@ impl Simulation {
         true
     }
 
-    fn note(&mut self, change: &Change) {
+    fn record_change(&mut self, change: &Change) {
         match change {
-            Change::CreateTask(new) => self.note_new(new),
+            Change::CreateTask(new) => self.record_new_task(new),
             Change::ReplaceTask {
                 old,
                 old_desired,
                 new,
             } => {
-                self.note_stop(*old, *old_desired);
-                self.note_new(new);
+                self.record_stop(*old, *old_desired);
+                self.record_new_task(new);
             }
-            Change::SetDesired { task, desired } => self.note_stop(*task, *desired),
-            Change::Assign { task, node } => self.note_place(*task, *node),
+            Change::SetDesired { task, desired } => self.record_stop(*task, *desired),
+            Change::Assign { task, node } => self.record_placement(*task, *node),
             Change::SetWaiting {
                 task,
                 waiting: Some(why),
@@ -264,7 +264,7 @@ impl Simulation {
                     self.step(step);
                 }
             }
-            Change::Preempt { task, .. } => self.note_preemption(*task),
+            Change::Preempt { task, .. } => self.record_preemption(*task),
             Change::SetRollout { rollout, .. } => {
                 let known = self.state.service(self.service);
                 let known = known.and_then(|service| service.rollout.as_ref());
@@ -283,7 +283,7 @@ impl Simulation {
         }
     }
 
-    fn note_stop(&mut self, task: TaskId, desired: DesiredState) {
+    fn record_stop(&mut self, task: TaskId, desired: DesiredState) {
         let Some(task) = self.state.task(task).cloned() else {
             return;
         };
@@ -296,7 +296,7 @@ impl Simulation {
         }
     }
 
-    fn note_preemption(&mut self, id: TaskId) {
+    fn record_preemption(&mut self, id: TaskId) {
         let Some(task) = self.state.task(id) else {
             return;
         };
@@ -308,7 +308,7 @@ impl Simulation {
         self.victims.push(id);
     }
 
-    fn note_new(&mut self, new: &NewTask) {
+    fn record_new_task(&mut self, new: &NewTask) {
         let slot = new.slot;
         let image = self.image(new.spec_version);
         self.step(Step::Make {
@@ -321,7 +321,7 @@ impl Simulation {
         }
     }
 
-    fn note_place(&mut self, task: TaskId, node: NodeId) {
+    fn record_placement(&mut self, task: TaskId, node: NodeId) {
         let node = self.name_of(node);
         let known = self.state.task(task);
         let of_task = known.map(|task| (task.slot, self.image(task.spec_version)));

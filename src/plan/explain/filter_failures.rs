@@ -289,20 +289,20 @@ pub(crate) fn of(
 }
 
 fn amounts(needs: &Requirements<'_>, node: &Node, usage: &Usage, found: &mut Vec<FilterFailure>) {
-    let asked = &needs.reserved;
+    let requested = &needs.reserved;
     let has = &node.description;
     let free = |has: i64, used: i64| has.saturating_sub(used).max(0);
     let cpus = free(has.nano_cpus, usage.nano_cpus);
-    if asked.nano_cpus > cpus {
+    if requested.nano_cpus > cpus {
         found.push(FilterFailure::Cpus {
-            asked: asked.nano_cpus,
+            asked: requested.nano_cpus,
             free: cpus,
         });
     }
     let memory = free(has.memory_bytes, usage.memory_bytes);
-    if asked.memory_bytes > memory {
+    if requested.memory_bytes > memory {
         found.push(FilterFailure::Memory {
-            asked: asked.memory_bytes,
+            asked: requested.memory_bytes,
             free: memory,
         });
     }

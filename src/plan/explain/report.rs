@@ -121,7 +121,7 @@ fn evaluate_nodes(
     let affinity = Affinity::of(reconciler, capacity, spec);
     let own: BTreeMap<NodeId, u64> = own_by_node(reconciler);
     let mut verdicts = Vec::new();
-    let mut remedies = Vec::new();
+    let mut suggested = Vec::new();
     let candidates = reconciler
         .state
         .nodes()
@@ -132,7 +132,7 @@ fn evaluate_nodes(
         let found = filter_failures::of(&needs, &affinity, node, usage, own);
         let satisfies_affinity =
             |spec: &ServiceSpec, node: &Node| satisfies_affinity(reconciler, capacity, spec, node);
-        remedies.extend(suggestions::of(
+        suggested.extend(suggestions::of(
             reconciler.state,
             spec,
             node,
@@ -146,15 +146,15 @@ fn evaluate_nodes(
             obstacles: found,
         });
     }
-    remedies.retain(|suggestion| !suggestion.fixes.is_empty());
-    remedies.sort_by_key(Suggestion::size);
-    remedies.dedup_by(|suggestion, previous| suggestion.repeats(previous));
-    let fewest = remedies
+    suggested.retain(|suggestion| !suggestion.fixes.is_empty());
+    suggested.sort_by_key(Suggestion::size);
+    suggested.dedup_by(|suggestion, previous| suggestion.is_duplicate_of(previous));
+    let fewest = suggested
         .first()
         .map_or(0, |suggestion| suggestion.fixes.len());
-    remedies.retain(|suggestion| suggestion.fixes.len() == fewest);
-    remedies.truncate(SUGGESTIONS_MAX);
-    (verdicts, remedies)
+    suggested.retain(|suggestion| suggestion.fixes.len() == fewest);
+    suggested.truncate(SUGGESTIONS_MAX);
+    (verdicts, suggested)
 }
 
 /// Returns whether all affinity rules allow a task of `spec` on `node`, where a suggestion may have

@@ -35,7 +35,7 @@ impl Suggestion {
 
     /// Returns whether `other` is the same suggestion. Suggestions that change only the service are
     /// equal regardless of their node.
-    pub(crate) fn repeats(&self, other: &Self) -> bool {
+    pub(crate) fn is_duplicate_of(&self, other: &Self) -> bool {
         self.fixes == other.fixes
             && (self.node == other.node || self.fixes.iter().all(Fix::is_of_service))
     }

@@ -44,7 +44,7 @@ pub fn check_move(state: &State, name: &str, to: NodeId, now: Timestamp) -> Resu
         for service in &services {
             simulation.service = *service;
             simulation.plan();
-            simulation.act();
+            simulation.advance_containers();
         }
     }
     let after = &simulation.state;

@@ -69,12 +69,12 @@ impl CandidateCache {
     }
 
     pub(crate) fn take(&mut self, kind: &RankingKey) -> Ranking {
-        let place = self
+        let position = self
             .rankings
             .iter()
             .rposition(|ranking| ranking.kind == *kind);
-        let mut ranking = match place {
-            Some(place) => self.rankings.remove(place),
+        let mut ranking = match position {
+            Some(position) => self.rankings.remove(position),
             None => Ranking {
                 kind: kind.clone(),
                 ..Ranking::default()
@@ -124,7 +124,7 @@ struct Entry {
     /// The node as it was last ranked. `None` if the node was removed, or got a new entry because
     /// its `labels` changed.
     node: Option<Arc<Node>>,
-    suits: bool,
+    is_suitable: bool,
     /// The ranking penalty of the node's taints.
     penalty: i64,
     /// The node's label value for each placement preference, that is, for each level of the tree.
@@ -206,13 +206,13 @@ impl Ranking {
             .iter()
             .map(|level| value_of(*level, node).unwrap_or_default().into_owned())
             .collect();
-        let suits =
-            node.takes_tasks() && needs.suits(node) && needs.admission.reject(node).is_none();
+        let is_suitable =
+            node.takes_tasks() && needs.is_suitable(node) && needs.admission.reject(node).is_none();
         let penalty = needs.admission.penalty(node);
         if let Some(candidate) = known.filter(|known| self.entries[*known].labels == labels) {
             let entry = &mut self.entries[candidate];
             entry.node = Some(node.clone());
-            entry.suits = suits;
+            entry.is_suitable = is_suitable;
             entry.penalty = penalty;
             return;
         }
@@ -220,7 +220,7 @@ impl Ranking {
         let candidate = self.tree.add(node.id, &labels);
         self.entries.push(Entry {
             node: Some(node.clone()),
-            suits,
+            is_suitable,
             penalty,
             labels,
             rank: None,
@@ -240,7 +240,7 @@ impl Ranking {
     /// rank.
     fn reset_rank(&mut self, candidate: Candidate, capacity: &CapacityTracker<'_>) {
         let entry = &self.entries[candidate];
-        let rank = entry.node.as_ref().filter(|_| entry.suits);
+        let rank = entry.node.as_ref().filter(|_| entry.is_suitable);
         let rank = rank.and_then(|node| {
             let usage = capacity.usage(self.tree.node(candidate));
             has_capacity(&self.kind.reserved, node, usage).then(|| {
@@ -283,8 +283,8 @@ impl Ranking {
     }
 
     /// Returns whether a candidate admits the tasks and satisfies the constraints and platforms.
-    pub(crate) fn suits(&self, candidate: Candidate) -> bool {
-        self.entries[candidate].suits
+    pub(crate) fn is_suitable(&self, candidate: Candidate) -> bool {
+        self.entries[candidate].is_suitable
     }
 
     pub(crate) fn leaf(&self, candidate: Candidate) -> Leaf {

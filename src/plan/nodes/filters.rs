@@ -86,9 +86,9 @@ impl<'a> Requirements<'a> {
             Some(NodeRejection::NotAvailable)
         } else if !fits(&self.reserved, node, usage) {
             Some(NodeRejection::InsufficientResources)
-        } else if let Some(rejection) = self.lacks(node, usage) {
+        } else if let Some(rejection) = self.resource_rejection(node, usage) {
             Some(rejection)
-        } else if !self.plugins.are_on(node) {
+        } else if !self.plugins.are_installed_on(node) {
             Some(NodeRejection::MissingPlugin)
         } else if !is_suitable && !self.meets_constraints(node) {
             Some(NodeRejection::ConstraintNotSatisfied)
@@ -130,12 +130,12 @@ impl<'a> Requirements<'a> {
 
     /// Returns whether a task may stay on a node: it satisfies the spec's constraints and platforms,
     /// and has no taint that evicts the task.
-    pub(crate) fn suits(&self, node: &Node) -> bool {
+    pub(crate) fn is_suitable(&self, node: &Node) -> bool {
         self.meets_constraints(node) && self.runs_on(node) && !self.admission.is_evicted_by(node)
     }
 
     /// Returns the rejection for a node that has too few free generic resources or devices.
-    fn lacks(&self, node: &Node, usage: &Usage) -> Option<NodeRejection> {
+    fn resource_rejection(&self, node: &Node, usage: &Usage) -> Option<NodeRejection> {
         if self.request.is_empty() {
             return None;
         }
@@ -178,12 +178,12 @@ pub(crate) fn has_capacity(reserved: &Reserved, node: &Node, usage: &Usage) -> b
 }
 
 fn fits(reserved: &Reserved, node: &Node, usage: &Usage) -> bool {
-    let room = |has: i64, used: i64, requested: i64| {
+    let has_enough = |has: i64, used: i64, requested: i64| {
         requested == 0 || has.saturating_sub(used) >= requested
     };
     let has = &node.description;
-    room(has.nano_cpus, usage.nano_cpus, reserved.nano_cpus)
-        && room(has.memory_bytes, usage.memory_bytes, reserved.memory_bytes)
+    has_enough(has.nano_cpus, usage.nano_cpus, reserved.nano_cpus)
+        && has_enough(has.memory_bytes, usage.memory_bytes, reserved.memory_bytes)
 }
 
 fn ports_taken(reserved: &Reserved, usage: &Usage) -> bool {

@@ -5,7 +5,6 @@ pub(crate) mod candidate_cache;
 pub(crate) mod capacity;
 pub(crate) mod demand;
 pub(crate) mod filters;
-pub(crate) mod nominations;
 mod plugins;
 mod sorted_queue;
 pub(crate) mod spread;

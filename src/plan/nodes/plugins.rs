@@ -29,7 +29,7 @@ impl<'a> Plugins<'a> {
         Self(needed.collect())
     }
 
-    pub(crate) fn are_on(&self, node: &Node) -> bool {
+    pub(crate) fn are_installed_on(&self, node: &Node) -> bool {
         self.missing_on(node).next().is_none()
     }
 
@@ -48,7 +48,7 @@ impl<'a> Plugins<'a> {
 }
 
 /// Compares two plugin names. A name without a tag means the tag `latest`.
-fn is_same(known: &str, wanted: &str) -> bool {
+fn is_same(known: &str, required: &str) -> bool {
     let plain = |name: &'_ str| name.strip_suffix(":latest").unwrap_or(name).to_owned();
-    known == wanted || plain(known) == plain(wanted)
+    known == required || plain(known) == plain(required)
 }

@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_that_are_there_count_for_their_branch() {
+    fn existing_tasks_count_for_their_branch() {
         let nodes: &[&[&str]] = &[&["a"], &["b"]];
         assert_eq!(place(nodes, &[4, 0], 4), [4, 4]);
     }

@@ -26,7 +26,7 @@ pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, of_updates: bool) -> Opt
         .depends_on
         .iter()
         .filter(|dependency| dependency.on_update || !of_updates)
-        .find_map(|dependency| lacks(reconciler.state, dependency, of_updates))
+        .find_map(|dependency| unmet_dependency(reconciler.state, dependency, of_updates))
 }
 
 /// Returns whether the tasks of every run of a job wait for its dependencies, and not only the first.
@@ -120,7 +120,7 @@ fn last_tasks<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &
 }
 
 /// Returns how far a dependency is from meeting its condition, or `None` once the condition holds.
-fn lacks(state: &State, dependency: &Dependency, of_updates: bool) -> Option<Unmet> {
+fn unmet_dependency(state: &State, dependency: &Dependency, of_updates: bool) -> Option<Unmet> {
     let unmet = |standing| {
         Some(Unmet {
             service: dependency.service.clone(),
@@ -172,24 +172,24 @@ fn progress(state: &State, service: &Service, condition: Condition) -> (u64, u64
     }
     let reached: BTreeSet<Slot> = state
         .tasks_of(service.id)
-        .filter(|task| holds(state, task, condition) && !superseded.contains(&task.id))
+        .filter(|task| meets_condition(state, task, condition) && !superseded.contains(&task.id))
         .map(|task| task.slot)
         .collect();
     let reached = reached.len() as u64;
-    let wanted = match &service.spec.mode {
+    let desired = match &service.spec.mode {
         Mode::Replicated(_) => service.spec.replicas().unwrap_or(1),
         Mode::ReplicatedJob(job) => job.total_completions.unwrap_or(1),
         Mode::Global(_) | Mode::GlobalJob(_) => {
             let slots: BTreeSet<Slot> = state
                 .tasks_of(service.id)
-                .filter(|task| is_live(state, task) || holds(state, task, condition))
+                .filter(|task| is_live(state, task) || meets_condition(state, task, condition))
                 .map(|task| task.slot)
                 .collect();
             // A service that has no tasks yet does not meet the condition.
             (slots.len() as u64).max(1)
         }
     };
-    (reached, wanted)
+    (reached, desired)
 }
 
 /// Returns the progress of a job's newest run.
@@ -213,7 +213,7 @@ fn is_live(state: &State, task: &Task) -> bool {
     task.is_wanted() && (task.node.is_none() || state.is_on_live_node(task))
 }
 
-fn holds(state: &State, task: &Task, condition: Condition) -> bool {
+fn meets_condition(state: &State, task: &Task, condition: Condition) -> bool {
     let is_live = is_live(state, task);
     let state = task.status.state;
     match condition {

@@ -54,7 +54,7 @@ pub(crate) fn reject_misplaced(
             && node.unmet_constraint(reconciler.spec_of(&task)).is_some();
         let needs = needs.filter(|_| !is_exempt);
         if settled
-            && (needs.is_some_and(|needs| !needs.suits(node))
+            && (needs.is_some_and(|needs| !needs.is_suitable(node))
                 || overcommits(reconciler.state, &task, node, capacity))
         {
             if reconciler.is_exclusive(&task) {

@@ -26,7 +26,7 @@ pub(crate) fn open(reconciler: &mut ServiceReconciler<'_>) {
         if is_out_of_turn || (task.is_unplaced() && predecessor_may_return(reconciler, &task)) {
             continue;
         }
-        match closed(reconciler, &task) {
+        match blocking_condition(reconciler, &task) {
             None => match handover::outgoing(reconciler, &task).map(|old| old.id) {
                 None => reconciler.set_desired(task.id, DesiredState::Running),
                 // A reason other than the restart delay lets the node prepare the task.
@@ -57,7 +57,10 @@ fn predecessor_may_return(reconciler: &ServiceReconciler<'_>, task: &Task) -> bo
 
 /// Returns the condition that keeps a task from starting, and the time at which the wait ends at
 /// the latest, if there is one. Returns `None` if the task may start.
-fn closed(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> {
+fn blocking_condition(
+    reconciler: &ServiceReconciler<'_>,
+    task: &Task,
+) -> Option<(Waiting, Option<Timestamp>)> {
     let delayed_until = task.gate.not_before.filter(|start| *start > reconciler.now);
     if let Some(start) = delayed_until.filter(|_| !has_image_arrived(reconciler, task)) {
         return Some((restart_delay(reconciler, task, start), Some(start)));
@@ -129,7 +132,7 @@ fn restart_delay(reconciler: &ServiceReconciler<'_>, task: &Task, until: Timesta
         } else {
             &status.err
         };
-        abridged(text)
+        truncate_reason(text)
     });
     Waiting::CrashLoop(Box::new(CrashLoop {
         until,
@@ -140,7 +143,7 @@ fn restart_delay(reconciler: &ServiceReconciler<'_>, task: &Task, until: Timesta
 
 /// Shortens a text to at most [`REASON_CHARS_MAX`] characters, cutting between words where
 /// possible.
-fn abridged(text: &str) -> String {
+fn truncate_reason(text: &str) -> String {
     let Some((end, _)) = text.char_indices().nth(REASON_CHARS_MAX) else {
         return text.to_owned();
     };

@@ -16,10 +16,11 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     let state = reconciler.state;
     let service = reconciler.service;
     let now = reconciler.now;
-    let suits = |node: &Node| needs.suits(node) && volumes::allow_global(state, service, node.id);
+    let is_suitable =
+        |node: &Node| needs.is_suitable(node) && volumes::allow_global(state, service, node.id);
     let qualifies = |node: &Node| {
         let stays = !node.is_draining(now) || has_movable_tasks(state, node);
-        node.keeps_tasks(now) && suits(node) && stays
+        node.keeps_tasks(now) && is_suitable(node) && stays
     };
     for slot in reconciler.slots() {
         match slot.node().and_then(|node| reconciler.state.node(node)) {
@@ -27,16 +28,16 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
             Some(node) if qualifies(node) => {}
             Some(node) => {
                 let is_outage =
-                    node_loss::may_return(node, now) && !node.is_drained() && suits(node);
+                    node_loss::may_return(node, now) && !node.is_drained() && is_suitable(node);
                 // During a node outage, keep a task that has started. It cannot be replaced on
                 // another node, so stopping it would gain nothing.
-                let mut kept = reconciler.wanted(slot).into_iter().filter(|task| {
+                let mut kept = reconciler.desired_tasks(slot).into_iter().filter(|task| {
                     is_outage
                         && (TaskState::Starting..=TaskState::Running).contains(&task.status.state)
                 });
                 let kept = kept.next().map(|task| task.id);
                 for task in reconciler
-                    .wanted(slot)
+                    .desired_tasks(slot)
                     .into_iter()
                     .filter(|it| Some(it.id) != kept)
                 {
@@ -78,7 +79,7 @@ fn has_movable_tasks(state: &State, node: &Node) -> bool {
 }
 
 fn stop_last(reconciler: &mut ServiceReconciler<'_>, slot: Slot, node: &Node) {
-    for task in reconciler.wanted(slot) {
+    for task in reconciler.desired_tasks(slot) {
         reconciler.hold(task.id, Waiting::Leaving(DrainBlocker::Last));
     }
     if let Some(deadline) = node.drained_by() {

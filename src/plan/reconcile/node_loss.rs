@@ -43,7 +43,7 @@ pub(crate) fn reason_to_keep(reconciler: &ServiceReconciler<'_>, task: &Task) ->
     if !may_return(node, reconciler.now) || !reconciler.is_lost(task) {
         return None;
     }
-    if let Some(name) = volumes::holding(reconciler, task) {
+    if let Some(name) = volumes::pinning_volume(reconciler, task) {
         let wait = reconciler
             .state
             .volume_wait(&name, node.id, VolumeProblem::Down);

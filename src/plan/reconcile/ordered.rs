@@ -136,7 +136,7 @@ pub(crate) fn hold_back(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) 
         return;
     };
     for slot in slots {
-        for task in reconciler.wanted(slot) {
+        for task in reconciler.desired_tasks(slot) {
             if task.waits_for_dependencies() {
                 reconciler.hold(task.id, Waiting::Ordered(lowest));
             }

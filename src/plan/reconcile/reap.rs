@@ -16,7 +16,11 @@ const ORPHANED_AFTER: Nanos = Nanos::from_secs(24 * 60 * 60);
 const ORPHANED: &str = "its node has been down for a day";
 
 /// Cleans up the remaining tasks of a removed service.
-pub(crate) fn remains(state: &State, service: ServiceId, now: Timestamp) -> ReconcileResult {
+pub(crate) fn clean_up_removed_service(
+    state: &State,
+    service: ServiceId,
+    now: Timestamp,
+) -> ReconcileResult {
     let mut result = ReconcileResult::default();
     for task in state.tasks_of(service) {
         match given_up_at(state, task) {
@@ -38,7 +42,7 @@ pub(crate) fn remains(state: &State, service: ServiceId, now: Timestamp) -> Reco
 
 /// Deletes the tasks of a service that no longer need to be kept.
 pub(crate) fn prune(reconciler: &mut ServiceReconciler<'_>) {
-    give_up(reconciler);
+    mark_orphaned(reconciler);
     let limit = reconciler
         .state
         .cluster()
@@ -69,14 +73,14 @@ fn is_counted(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
 }
 
 /// Marks stopping tasks as orphaned once their node has been down for a day.
-fn give_up(reconciler: &mut ServiceReconciler<'_>) {
+fn mark_orphaned(reconciler: &mut ServiceReconciler<'_>) {
     let stopping: Vec<_> = reconciler
         .tasks()
         .filter(|task| !task.is_wanted())
         .filter_map(|task| Some((task, given_up_at(reconciler.state, task)?)))
         // Never orphan a task that holds a bound volume: when the node returns, the task and its
         // successor would both use the volume.
-        .filter(|(task, _)| volumes::holding(reconciler, task).is_none())
+        .filter(|(task, _)| volumes::pinning_volume(reconciler, task).is_none())
         .map(|(task, at)| (task.id, at))
         .collect();
     for (task, at) in stopping {

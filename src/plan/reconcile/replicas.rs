@@ -77,7 +77,7 @@ fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> V
         let must_wait = reconciler.service.spec.is_strict_single()
             || reconciler
                 .in_slot(*slot)
-                .any(|task| volumes::holding(reconciler, task).is_some());
+                .any(|task| volumes::pinning_volume(reconciler, task).is_some());
         if given_up && !must_wait && !keeps_slots {
             reconciler.create(*slot, version, Gate::default());
         } else {
@@ -94,7 +94,7 @@ fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> V
 fn keep_best(reconciler: &ServiceReconciler<'_>, held: &mut Vec<Slot>, count: usize) {
     let is_bound = |slot: &Slot| {
         reconciler
-            .wanted(*slot)
+            .desired_tasks(*slot)
             .iter()
             .any(|task| volumes::is_bound(reconciler, task))
     };
@@ -104,9 +104,9 @@ fn keep_best(reconciler: &ServiceReconciler<'_>, held: &mut Vec<Slot>, count: us
     let mut ranked: Vec<(bool, Slot, Option<NodeId>)> = held
         .iter()
         .map(|slot| {
-            let wanted = reconciler.wanted(*slot);
+            let desired_tasks = reconciler.desired_tasks(*slot);
             let idle = !reconciler.is_slot_available(*slot);
-            let node = match wanted.as_slice() {
+            let node = match desired_tasks.as_slice() {
                 [task]
                     if !reconciler.is_leaving(task)
                         && !reconciler.is_lost(task)

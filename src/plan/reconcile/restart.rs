@@ -23,9 +23,9 @@ pub(crate) fn repair(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
 }
 
 fn repair_slot(reconciler: &mut ServiceReconciler<'_>, slot: Slot) {
-    let wanted = reconciler.wanted(slot);
-    let task_to_replace = task_to_replace(reconciler, &wanted);
-    for task in &wanted {
+    let desired_tasks = reconciler.desired_tasks(slot);
+    let task_to_replace = task_to_replace(reconciler, &desired_tasks);
+    for task in &desired_tasks {
         let successor = if task.has_ended() {
             restarted(reconciler, task)
         } else if let Some(reason) = node_loss::reason_to_keep(reconciler, task) {
@@ -37,7 +37,7 @@ fn repair_slot(reconciler: &mut ServiceReconciler<'_>, slot: Slot) {
         } else {
             continue;
         };
-        if task_to_replace == Some(task.id) && !has_substitute(reconciler, &wanted, task) {
+        if task_to_replace == Some(task.id) && !has_substitute(reconciler, &desired_tasks, task) {
             reconciler.replace(task, DesiredState::Shutdown, successor);
         } else {
             reconciler.set_desired(task.id, DesiredState::Shutdown);
@@ -48,14 +48,17 @@ fn repair_slot(reconciler: &mut ServiceReconciler<'_>, slot: Slot) {
 /// Chooses which of a slot's ended or lost tasks gets a successor. Only tasks whose restart policy
 /// allows a successor are considered. The newest is chosen or, while a rollout is paused, the one
 /// from before the rollout.
-fn task_to_replace(reconciler: &ServiceReconciler<'_>, wanted: &[Arc<Task>]) -> Option<TaskId> {
-    let mut due = wanted.iter().filter(|task| {
+fn task_to_replace(
+    reconciler: &ServiceReconciler<'_>,
+    desired_tasks: &[Arc<Task>],
+) -> Option<TaskId> {
+    let mut due = desired_tasks.iter().filter(|task| {
         let policy = reconciler.restart_policy_of(task);
         if task.has_ended() {
             allows_another(task, &policy)
         } else {
             has_lost_node(reconciler, task)
-                && moves(task, &policy)
+                && is_reschedulable(task, &policy)
                 && node_loss::reason_to_keep(reconciler, task).is_none()
         }
     });
@@ -89,7 +92,7 @@ pub(crate) fn is_finished(reconciler: &ServiceReconciler<'_>, slot: Slot) -> boo
             && if newest.has_ended() {
                 !allows_another(newest, &policy)
             } else {
-                !moves(newest, &policy)
+                !is_reschedulable(newest, &policy)
             }
     })
 }
@@ -167,10 +170,14 @@ pub(crate) fn has_lost_node(reconciler: &ServiceReconciler<'_>, task: &Task) -> 
 
 /// Returns whether another live task of the slot makes a successor for `task` unnecessary. The
 /// other task must be up to date, unless `task` is outdated itself or a rollout is paused.
-fn has_substitute(reconciler: &ServiceReconciler<'_>, wanted: &[Arc<Task>], task: &Task) -> bool {
+fn has_substitute(
+    reconciler: &ServiceReconciler<'_>,
+    desired_tasks: &[Arc<Task>],
+    task: &Task,
+) -> bool {
     let paused = is_paused(reconciler);
     let clean = reconciler.is_clean(task);
-    wanted
+    desired_tasks
         .iter()
         .filter(|other| other.id != task.id && !other.has_ended())
         .filter(|other| {
@@ -182,7 +189,7 @@ fn has_substitute(reconciler: &ServiceReconciler<'_>, wanted: &[Arc<Task>], task
 
 /// Returns whether a task that lost its node is rescheduled. It is not if it has already started
 /// and must not be restarted.
-fn moves(task: &Task, policy: &RestartPolicy) -> bool {
+fn is_reschedulable(task: &Task, policy: &RestartPolicy) -> bool {
     policy.condition() != RestartCondition::None || task.status.state < TaskState::Starting
 }
 
@@ -233,7 +240,7 @@ fn restarted(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successor {
     let streak = if was_stable { 0 } else { task.restarts.streak };
     let (delay, streak, rejections) = back_off(reconciler, task, &backoff, streak);
     let not_before = Some(ended_at + delay).filter(|start| *start > reconciler.now);
-    let restarts = if keeps_count(reconciler, task, spec_version) {
+    let restarts = if inherits_restart_count(reconciler, task, spec_version) {
         DefaultBox::from(Restarts {
             streak,
             rejections,
@@ -297,7 +304,11 @@ fn back_off(
 
 /// Returns whether a task's restart count carries over to its successor. It does only if both have
 /// the same or an equivalent spec.
-fn keeps_count(reconciler: &ServiceReconciler<'_>, task: &Task, spec_version: u64) -> bool {
+fn inherits_restart_count(
+    reconciler: &ServiceReconciler<'_>,
+    task: &Task,
+    spec_version: u64,
+) -> bool {
     spec_version == task.spec_version || reconciler.is_clean(task)
 }
 
@@ -320,7 +331,7 @@ fn counted(restarts: &Restarts, at: Timestamp, policy: &RestartPolicy) -> Restar
 /// no restart is counted, no new delay applies, and an in-flight slot stays in flight.
 pub(crate) fn moved(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successor {
     let spec_version = reconciler.successor_version(task);
-    let restarts = if keeps_count(reconciler, task, spec_version) {
+    let restarts = if inherits_restart_count(reconciler, task, spec_version) {
         task.restarts.clone()
     } else {
         DefaultBox::default()

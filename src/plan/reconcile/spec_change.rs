@@ -14,20 +14,20 @@ pub(crate) enum SpecChange {
 }
 
 impl SpecChange {
-    pub(crate) fn between(old: &ServiceSpec, wanted: &ServiceSpec) -> Self {
-        if old.networks != wanted.networks
-            || old.endpoint_spec != wanted.endpoint_spec
-            || !old.extends_same_tasks(wanted)
+    pub(crate) fn between(old: &ServiceSpec, new: &ServiceSpec) -> Self {
+        if old.networks != new.networks
+            || old.endpoint_spec != new.endpoint_spec
+            || !old.extends_same_tasks(new)
         {
             return Self::Different;
         }
-        if old.task_template == wanted.task_template {
+        if old.task_template == new.task_template {
             return Self::Same;
         }
         let mut moved = old.task_template.without_pins();
-        let wanted = wanted.task_template.without_pins();
-        moved.placement.clone_from(&wanted.placement);
-        if moved == wanted {
+        let new = new.task_template.without_pins();
+        moved.placement.clone_from(&new.placement);
+        if moved == new {
             Self::Moved
         } else {
             Self::Different

@@ -15,12 +15,12 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) {
         ordered::stop_downwards(reconciler, &slots, DesiredState::Shutdown);
         reconciler.record_waiting_reasons();
     } else {
-        let wanted: Vec<_> = reconciler
+        let desired_tasks: Vec<_> = reconciler
             .tasks()
             .filter(|task| task.is_wanted())
             .map(|task| (task.id, task.has_ended()))
             .collect();
-        for (task, has_ended) in wanted {
+        for (task, has_ended) in desired_tasks {
             // Suspending a Kubernetes Job deletes its unfinished pods.
             let desired = if reconciler.semantics().suspends_jobs && !has_ended {
                 DesiredState::Remove

@@ -34,9 +34,9 @@ struct Entry<'a> {
     /// The task in the state.
     known: Option<&'a Arc<Task>>,
     /// The modified copy, if this reconciliation has changed or created the task.
-    ours: Option<Arc<Task>>,
+    modified: Option<Arc<Task>>,
     /// Whether this reconciliation has deleted the task.
-    gone: bool,
+    is_deleted: bool,
     /// The index of the change that creates it.
     created_by: Option<usize>,
 }
@@ -73,8 +73,8 @@ impl<'a> TaskIndex<'a> {
             .collect();
         let entry = |task| Entry {
             known: Some(task),
-            ours: None,
-            gone: false,
+            modified: None,
+            is_deleted: false,
             created_by: None,
         };
         let mut task_index = Self {
@@ -170,11 +170,14 @@ impl<'a> TaskIndex<'a> {
     /// Like [`Self::change`], and returns the index of the change that creates the task if it is new.
     pub(crate) fn change_with_origin(&mut self, id: TaskId) -> Option<(&mut Task, Option<usize>)> {
         let position = self.position(id)?;
-        let entry = self.entries.get_mut(position).filter(|entry| !entry.gone)?;
-        if entry.ours.is_none() {
-            entry.ours = entry.known.cloned();
+        let entry = self
+            .entries
+            .get_mut(position)
+            .filter(|entry| !entry.is_deleted)?;
+        if entry.modified.is_none() {
+            entry.modified = entry.known.cloned();
         }
-        Some((Arc::make_mut(entry.ours.as_mut()?), entry.created_by))
+        Some((Arc::make_mut(entry.modified.as_mut()?), entry.created_by))
     }
 
     /// Reserves capacity for `more` new tasks.
@@ -201,8 +204,8 @@ impl<'a> TaskIndex<'a> {
         }
         self.entries.push(Entry {
             known: None,
-            ours: Some(Arc::new(task)),
-            gone: false,
+            modified: Some(Arc::new(task)),
+            is_deleted: false,
             created_by: Some(created_by),
         });
     }
@@ -212,7 +215,7 @@ impl<'a> TaskIndex<'a> {
         let entry = self
             .position(id)
             .and_then(|position| self.entries.get_mut(position));
-        entry.is_some_and(|entry| !std::mem::replace(&mut entry.gone, true))
+        entry.is_some_and(|entry| !std::mem::replace(&mut entry.is_deleted, true))
     }
 
     fn position(&self, id: TaskId) -> Option<usize> {
@@ -230,8 +233,8 @@ impl<'a> TaskIndex<'a> {
 
 impl Entry<'_> {
     fn task(&self) -> Option<&Arc<Task>> {
-        let task = self.ours.as_ref().or(self.known);
-        task.filter(|_| !self.gone)
+        let task = self.modified.as_ref().or(self.known);
+        task.filter(|_| !self.is_deleted)
     }
 }
 

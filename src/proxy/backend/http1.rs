@@ -84,14 +84,14 @@ impl Http1 {
         body: &mut Incoming,
         cx: &Context<'_>,
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        let mut silent = Context::from_waker(Waker::noop());
+        let mut noop_cx = Context::from_waker(Waker::noop());
         // Taking a frame wakes the connection, which is needless: the next call drives it anyway.
         self.relay.0.take();
-        if let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(&mut silent) {
+        if let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(&mut noop_cx) {
             return Poll::Ready(frame);
         }
         self.drive(cx);
-        Pin::new(body).poll_frame(&mut silent)
+        Pin::new(body).poll_frame(&mut noop_cx)
     }
 
     /// Stops waking the current request. Returns whether the connection can take another.

@@ -71,8 +71,8 @@ impl Link {
                 let mut response = pin!(unconstrained(connection.sender.try_send_request(request)));
                 poll_fn(|cx| {
                     connection.drive(cx);
-                    let mut silent = Context::from_waker(Waker::noop());
-                    let result = response.as_mut().poll(&mut silent);
+                    let mut noop_cx = Context::from_waker(Waker::noop());
+                    let result = response.as_mut().poll(&mut noop_cx);
                     settle(result, &mut connection.timer, cx)
                 })
                 .await

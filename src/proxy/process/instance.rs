@@ -111,7 +111,7 @@ impl Instance {
     }
 
     /// Returns whether [`Self::draining`] covers all backends that were removed so far.
-    pub(super) fn has_listed(&self) -> bool {
+    pub(super) fn is_draining_list_current(&self) -> bool {
         let listed = self.activity.borrow().listed;
         self.is_drained() || self.applied.as_ref().is_some_and(|it| listed >= it.serial)
     }

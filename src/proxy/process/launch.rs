@@ -36,9 +36,9 @@ impl Launch {
     /// A version number would miss every fix for which nobody remembered to raise it.
     pub(super) fn identity(&self) -> io::Result<String> {
         let file = fs::metadata(&self.program)?;
-        let place = (file.dev(), file.ino());
+        let file_id = (file.dev(), file.ino());
         let content = (file.len(), file.mtime(), file.mtime_nsec());
-        Ok(format!("{place:?} {content:?} {:?}", self.arguments))
+        Ok(format!("{file_id:?} {content:?} {:?}", self.arguments))
     }
 
     /// Starts a process, and returns the path of its control socket once it listens there.

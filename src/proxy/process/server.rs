@@ -130,7 +130,7 @@ impl Server {
 
     async fn serve_connection(&self, mut stream: UnixStream) {
         loop {
-            match self.answer(&mut stream).await {
+            match self.handle_request(&mut stream).await {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     return tracing::error!(%error, "cannot read a message from the daemon");
@@ -140,10 +140,10 @@ impl Server {
         }
     }
 
-    async fn answer(&self, stream: &mut UnixStream) -> io::Result<()> {
+    async fn handle_request(&self, stream: &mut UnixStream) -> io::Result<()> {
         let (request, sockets) = receive::<Request>(stream, REQUEST_BYTES_MAX).await?;
         let response = match request {
-            Request::Hello => return self.greet(stream).await,
+            Request::Hello => return self.send_hello(stream).await,
             Request::Configure(config) => self.configure(config, sockets).await?,
             Request::Watch(known) => Response::Activity(self.next_activity(&known).await),
             Request::Stats => Response::Stats(self.proxy.stats()),
@@ -157,7 +157,7 @@ impl Server {
         send(stream, &response, &[]).await
     }
 
-    async fn greet(&self, stream: &mut UnixStream) -> io::Result<()> {
+    async fn send_hello(&self, stream: &mut UnixStream) -> io::Result<()> {
         let listeners = self.listeners.lock().await;
         let sockets: Vec<_> = listeners.iter().map(|it| &it.socket).collect();
         let hello = Response::Hello {

@@ -100,7 +100,7 @@ impl Supervisor {
         if !std::mem::replace(&mut self.has_adopted, true) {
             self.adopt().await;
         }
-        self.forget_ended();
+        self.reap_exited();
         if let Desired::Serving(config) = desired {
             self.serve(config).await;
         } else {
@@ -115,7 +115,7 @@ impl Supervisor {
                 }
             }
         }
-        self.forget_ended();
+        self.reap_exited();
     }
 
     async fn adopt(&mut self) {
@@ -141,7 +141,7 @@ impl Supervisor {
         if is_start_due {
             self.start_error = self.start(config).await.err().map(|it| it.to_string());
             if self.start_error.is_some() {
-                self.note_failure();
+                self.record_failure();
                 if !self.is_accepting() {
                     // A client that is refused can try another node; one in the queue just waits.
                     self.ports = Ports::default();
@@ -174,20 +174,20 @@ impl Supervisor {
         Ok(())
     }
 
-    fn forget_ended(&mut self) {
+    fn reap_exited(&mut self) {
         let ended = self.instances.extract_if(.., |it| !it.is_alive());
         let lost: Vec<Instance> = ended.filter(|it| !it.is_retiring).collect();
         for instance in lost {
             tracing::warn!(socket = %instance.socket.display(), "lost the proxy process");
             if instance.since.elapsed() < STABLE_AFTER {
-                self.note_failure();
+                self.record_failure();
             }
             self.changed.notify_one();
         }
     }
 
     /// Delays the next start, except after the first failure.
-    fn note_failure(&mut self) {
+    fn record_failure(&mut self) {
         self.start_at = Instant::now() + RETRY * self.failures.min(RETRY_STEPS_MAX);
         self.failures = self.failures.saturating_add(1);
     }
@@ -217,7 +217,10 @@ impl Supervisor {
         let before = status.borrow().clone();
         let is_configured = self.is_accepting() || !matches!(desired, Desired::Serving(_));
         let is_drained = self.instances.iter().all(Instance::is_drained);
-        let is_listed = self.instances.iter().all(Instance::has_listed);
+        let is_listed = self
+            .instances
+            .iter()
+            .all(Instance::is_draining_list_current);
         let next = Status {
             configured: if is_configured {
                 version

@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 use test_support::WaitLimit;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::{Client, Launch, Status, folder, prepare, serve};
 use crate::{Backend, Config, Route, Target};
@@ -173,7 +173,7 @@ async fn request(address: SocketAddr) -> TcpStream {
 }
 
 /// Waits until a request has arrived at `backend`.
-async fn arrival(backend: &TcpListener) -> TcpStream {
+async fn accept_request(backend: &TcpListener) -> TcpStream {
     let (mut stream, _) = timeout(WAIT_LIMIT, backend.accept())
         .await
         .unwrap()
@@ -192,7 +192,7 @@ async fn respond(mut upstream: TcpStream, client: &mut TcpStream) {
 
 async fn round_trip(address: SocketAddr, backend: &TcpListener) -> TcpStream {
     let mut client = request(address).await;
-    respond(arrival(backend).await, &mut client).await;
+    respond(accept_request(backend).await, &mut client).await;
     client
 }
 
@@ -202,7 +202,7 @@ async fn ports_are_held_only_while_there_are_routes() {
     let backend = backend().await;
     let client = host.daemon("1", &backend).await;
     let mut last = request(host.http).await;
-    let upstream = arrival(&backend).await;
+    let upstream = accept_request(&backend).await;
     assert!(!is_closed(host.https).await);
     client.configure(None);
     eventually(async || is_closed(host.http).await && is_closed(host.https).await).await;
@@ -250,7 +250,7 @@ async fn a_restarted_daemon_adopts_the_process() {
     let status = apply(&client, host.config(&[&backend])).await;
     assert_eq!((host.pid(), status.problems), (pid, vec![]));
     send_request(&mut connection).await;
-    respond(arrival(&backend).await, &mut connection).await;
+    respond(accept_request(&backend).await, &mut connection).await;
     eventually(async || {
         let stats = client.stats().await.unwrap_or_default();
         let targets = stats.values().flat_map(|it| &it.targets);
@@ -267,7 +267,7 @@ async fn an_upgrade_hands_the_sockets_over_and_the_old_process_finishes_its_requ
     let client = host.daemon("1", &first).await;
     let old = host.pid();
     let mut slow = request(host.http).await;
-    let upstream = arrival(&first).await;
+    let upstream = accept_request(&first).await;
     drop(client);
     let client = Client::new(host.launch("2"));
     let status = apply(&client, host.config(&[&second])).await;
@@ -295,7 +295,7 @@ async fn a_replaced_process_still_gets_new_backends() {
     apply(&client, host.config(&[])).await;
     status_when(&client, |it| it.waiting.contains("web")).await;
     apply(&client, host.config(&[&backend])).await;
-    respond(arrival(&backend).await, &mut held).await;
+    respond(accept_request(&backend).await, &mut held).await;
     status_when(&client, |it| it.waiting.is_empty()).await;
 }
 

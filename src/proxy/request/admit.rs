@@ -22,12 +22,12 @@ const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
 pub(super) enum Admission {
     Answer(Response<Bytes>),
-    Forward(Arc<Route>, Needs),
+    Forward(Arc<Route>, ProtocolRequirements),
 }
 
 /// What forwarding must know about the request as the client sent it.
 #[derive(Clone, Copy)]
-pub(super) struct Needs {
+pub(super) struct ProtocolRequirements {
     pub(super) grpc: bool,
     pub(super) upgrade: bool,
     pub(super) https: bool,
@@ -79,7 +79,7 @@ pub(super) fn admit(
         }
         head.uri = target.try_into().map_err(|_| Refusal::BAD_PATH)?;
     }
-    let needs = Needs {
+    let needs = ProtocolRequirements {
         grpc: head.version == Version::HTTP_2 && headers::is_grpc(&head.headers),
         upgrade: headers::prepare_request(head, origin.is_trusted),
         https: origin.https,

@@ -24,7 +24,7 @@ pub(super) struct Download {
     lease: Lease,
     upload: Option<Arc<Progress>>,
     idle_timeout: Option<Duration>,
-    silent_since: Option<Instant>,
+    idle_since: Option<Instant>,
 }
 
 impl Download {
@@ -41,7 +41,7 @@ impl Download {
             lease,
             upload,
             idle_timeout,
-            silent_since: None,
+            idle_since: None,
         }
     }
 
@@ -50,14 +50,14 @@ impl Download {
             return Poll::Ready(None);
         };
         if let Poll::Ready(frame) = link.poll_frame(&mut self.body, cx) {
-            self.silent_since = None;
+            self.idle_since = None;
             return Poll::Ready(frame.map(|frame| frame.map_err(io::Error::other)));
         }
         let Some(limit) = self.idle_timeout else {
             return Poll::Pending;
         };
         // A stream is silent only if it is silent in both directions.
-        let mut since = *self.silent_since.get_or_insert_with(Instant::now);
+        let mut since = *self.idle_since.get_or_insert_with(Instant::now);
         if let Some(upload) = &self.upload {
             since = since.max(upload.get().at);
         }

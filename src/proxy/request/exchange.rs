@@ -16,7 +16,7 @@ pub(crate) struct Exchange {
     pub(super) started: Instant,
     pub(super) log: Option<Box<Entry>>,
     target: Option<Arc<TargetCounters>>,
-    is_answered: bool,
+    has_response: bool,
     is_sending: bool,
 }
 
@@ -28,7 +28,7 @@ impl Exchange {
             started: Instant::now(),
             log: None,
             target: None,
-            is_answered: false,
+            has_response: false,
             is_sending: false,
         }
     }
@@ -41,8 +41,8 @@ impl Exchange {
         }
     }
 
-    pub(super) fn answer(&mut self, status: StatusCode) {
-        self.is_answered = true;
+    pub(super) fn record_response(&mut self, status: StatusCode) {
+        self.has_response = true;
         if let Some(target) = &self.target {
             target.record(Some(status), self.started.elapsed());
         }
@@ -65,7 +65,7 @@ impl Drop for Exchange {
         self.set_sending(false);
         self.client.request_ended();
         if let Some(target) = &self.target {
-            if !self.is_answered {
+            if !self.has_response {
                 target.record(None, self.started.elapsed());
             }
             target.active.fetch_sub(1, Relaxed);

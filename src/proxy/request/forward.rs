@@ -8,7 +8,7 @@ use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
 use tokio::time::{Instant, timeout};
 
-use super::admit::Needs;
+use super::admit::ProtocolRequirements;
 use super::upload::Progress;
 use super::{Download, Exchange, Reply, Upload, headers};
 use crate::backend::{Failure, Lease, Link};
@@ -29,7 +29,7 @@ pub(super) async fn forward(
     exchange: &mut Exchange,
     mut route: Arc<Route>,
     mut request: Request<Upload>,
-    needs: Needs,
+    needs: ProtocolRequirements,
 ) -> Result<Response<Reply>, Refusal> {
     let cookie = route.cookie.as_ref();
     let cookie = cookie.and_then(|name| Affinity::from_cookie(request.headers(), name));
@@ -96,10 +96,10 @@ pub(super) async fn forward(
             Ok(mut link) => {
                 let copy = is_repeatable.then(|| copy_head(&request));
                 let sent = Instant::now();
-                let overdue = |timer: &mut Timer, cx: &mut Context<'_>| {
-                    overdue(&route, sent, progress.as_deref(), timer, cx)
+                let poll_timeout = |timer: &mut Timer, cx: &mut Context<'_>| {
+                    poll_timeout(&route, sent, progress.as_deref(), timer, cx)
                 };
-                let failure = match link.send(request, overdue).await {
+                let failure = match link.send(request, poll_timeout).await {
                     Ok(response) => {
                         let reply = reply(response, link, lease, &route, needs, progress).await;
                         let status = reply.as_ref().map_or_else(|r| r.status, Response::status);
@@ -160,7 +160,7 @@ fn copy_head(request: &Request<Upload>) -> Request<Upload> {
 }
 
 /// The timeout counts from the upload's last progress, so that it does not limit the size of a body.
-fn overdue(
+fn poll_timeout(
     route: &Route,
     sent: Instant,
     progress: Option<&Progress>,
@@ -187,7 +187,7 @@ async fn reply(
     link: Link,
     lease: Lease,
     route: &Route,
-    needs: Needs,
+    needs: ProtocolRequirements,
     upload: Option<Arc<Progress>>,
 ) -> Result<Response<Reply>, Refusal> {
     headers::prepare_response(&mut response, needs.upgrade)?;

@@ -22,7 +22,7 @@ pub(super) fn items<'a>(
     items.map(<[u8]>::trim_ascii)
 }
 
-fn lists(headers: &HeaderMap, name: &HeaderName, item: &str) -> bool {
+fn has_list_item(headers: &HeaderMap, name: &HeaderName, item: &str) -> bool {
     items(headers, name).any(|found| found.eq_ignore_ascii_case(item.as_bytes()))
 }
 
@@ -95,9 +95,11 @@ pub(super) fn prepare_request(head: &mut Parts, is_trusted: bool) -> bool {
             let name = name.unwrap_or_default().to_ascii_lowercase();
             matches!(&name[..], b"h2c" | b"h2" | b"http" | b"tls")
         });
-        head.version == Version::HTTP_11 && lists(headers, &CONNECTION, "upgrade") && !carries_http
+        head.version == Version::HTTP_11
+            && has_list_item(headers, &CONNECTION, "upgrade")
+            && !carries_http
     });
-    let accepts_trailers = lists(headers, &TE, "trailers");
+    let accepts_trailers = has_list_item(headers, &TE, "trailers");
     // hyper sends `100 Continue` when the body is first read, which is once a backend is connected.
     remove(headers, |name| {
         is_hop_by_hop(name) || name == EXPECT || forwarded::is_forged(name, is_trusted)

@@ -39,7 +39,7 @@ pub(crate) async fn handle(
     let response = respond(&mut exchange, request).await;
     let response = response.unwrap_or_else(|refusal| refusal.response().map(Reply::Own));
     let (mut head, reply) = response.into_parts();
-    exchange.answer(head.status);
+    exchange.record_response(head.status);
 
     // The backend's version says nothing about the client's connection.
     head.version = Version::HTTP_11;

@@ -23,7 +23,7 @@ pub(crate) struct Client {
     /// Responses that wait for the client to accept more.
     sending: AtomicU32,
     /// Ticks since the last progress.
-    quiet: AtomicU32,
+    inactivity: AtomicU32,
     /// One more than the ticks for which a request's head has been incomplete, or zero.
     head_age: AtomicU32,
     has_sent_request: AtomicBool,
@@ -52,7 +52,7 @@ impl Client {
             tls,
             active: AtomicU32::new(0),
             sending: AtomicU32::new(0),
-            quiet: AtomicU32::new(0),
+            inactivity: AtomicU32::new(0),
             head_age: AtomicU32::new(1),
             has_sent_request: AtomicBool::new(false),
             in_body: AtomicBool::new(false),
@@ -85,7 +85,7 @@ impl Client {
     }
 
     pub(super) fn made_progress(&self) {
-        self.quiet.store(0, Relaxed);
+        self.inactivity.store(0, Relaxed);
     }
 
     /// Starts or ends the header timeout.
@@ -122,14 +122,14 @@ impl Client {
 
     /// `None` while a request is in progress.
     pub(super) fn idle_ticks(&self) -> Option<u32> {
-        (self.active.load(Relaxed) == 0).then(|| self.quiet.load(Relaxed))
+        (self.active.load(Relaxed) == 0).then(|| self.inactivity.load(Relaxed))
     }
 
     pub(super) fn tick(&self) -> Verdict {
         let limits = &self.shared.limits;
-        let quiet = limits.tick * self.quiet.fetch_add(1, Relaxed);
+        let inactivity = limits.tick * self.inactivity.fetch_add(1, Relaxed);
         if self.active.load(Relaxed) > 0 {
-            let is_stalled = self.sending.load(Relaxed) > 0 && quiet >= limits.send_timeout;
+            let is_stalled = self.sending.load(Relaxed) > 0 && inactivity >= limits.send_timeout;
             return if is_stalled {
                 Verdict::Abort
             } else {
@@ -144,9 +144,10 @@ impl Client {
                 Verdict::Keep
             };
         }
-        if self.closing.load(Relaxed) && quiet >= limits.send_timeout + limits.stop_delay {
+        if self.closing.load(Relaxed) && inactivity >= limits.send_timeout + limits.stop_delay {
             Verdict::Abort
-        } else if quiet >= limits.idle_timeout || (self.is_stopping() && quiet >= limits.stop_delay)
+        } else if inactivity >= limits.idle_timeout
+            || (self.is_stopping() && inactivity >= limits.stop_delay)
         {
             Verdict::Close
         } else {

@@ -67,7 +67,7 @@ impl<'a> Connections<'a> {
         });
         if self.open.len() >= self.shared.limits.connections {
             self.shared.refused.fetch_add(1, Relaxed);
-            if !self.make_room(share(source.as_ref())) {
+            if !self.evict_one(share(source.as_ref())) {
                 return;
             }
         }
@@ -94,12 +94,13 @@ impl<'a> Connections<'a> {
     }
 
     /// Closes a connection of the source that has the most, so that no source can lock out the others.
-    /// `newcomer` is the share of the new connection's source, including that connection.
-    fn make_room(&mut self, newcomer: usize) -> bool {
+    /// `new_source_share` is the share of the new connection's source, including that connection.
+    fn evict_one(&mut self, new_source_share: usize) -> bool {
         let candidates = self.open.iter().filter_map(|(&id, open)| {
             let share = share(open.source.as_ref());
             let idle_for = open.client.idle_ticks();
-            let is_fair = share > newcomer || (share == newcomer && idle_for.is_some());
+            let is_fair =
+                share > new_source_share || (share == new_source_share && idle_for.is_some());
             is_fair.then_some(((share, idle_for), id))
         });
         let chosen = candidates.max_by_key(|&(rank, _)| rank);

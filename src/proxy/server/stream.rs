@@ -81,9 +81,9 @@ impl<T: Socket> AsyncRead for ClientStream<'_, T> {
         } else if this.unread.len() <= buf.remaining() {
             buf.put_slice(&std::mem::take(&mut this.unread));
         } else {
-            let room = buf.remaining();
-            buf.put_slice(&this.unread[..room]);
-            this.unread.advance(room);
+            let remaining = buf.remaining();
+            buf.put_slice(&this.unread[..remaining]);
+            this.unread.advance(remaining);
         }
         if let Some(scan) = &mut this.scan {
             this.client.received(&buf.filled()[before..], scan);

@@ -51,7 +51,7 @@ impl Route {
         Choice::Unavailable(Some(first))
     }
 
-    pub(crate) fn sleeps(&self, service: &str) -> bool {
+    pub(crate) fn lacks_backends(&self, service: &str) -> bool {
         self.targets.iter().any(|target| {
             target.service == service && target.weight > 0 && target.rotation.is_empty()
         })

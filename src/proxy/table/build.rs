@@ -121,7 +121,7 @@ impl Builder<'_> {
 
         let routes = self.table.routes.get_or_default(&route.host);
         let rank = |it: &Prefix| (it.segments(), it.is_exact());
-        let place = routes.partition_point(|other| rank(&other.prefix) >= rank(&prefix));
+        let position = routes.partition_point(|other| rank(&other.prefix) >= rank(&prefix));
         let route = Route {
             rotation: Rotation::new(targets.iter().map(|target| target.weight)),
             targets,
@@ -138,7 +138,7 @@ impl Builder<'_> {
             path,
             prefix,
         };
-        routes.insert(place, Arc::new(route));
+        routes.insert(position, Arc::new(route));
     }
 
     fn target(&self, target: config::Target, previous: &[Target]) -> Target {

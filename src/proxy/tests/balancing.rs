@@ -10,7 +10,7 @@ async fn shares(running: &Running, requests: usize, request: &str) -> Vec<(Strin
     let mut client = Wire::connect(running.http).await;
     let mut counts = BTreeMap::new();
     for _ in 0..requests {
-        let response = client.ask(request).await;
+        let response = client.round_trip(request).await;
         *counts.entry(response.header("backend")).or_default() += 1;
     }
     counts.into_iter().collect()
@@ -80,7 +80,10 @@ async fn an_unsent_request_is_retried_and_the_failed_backend_avoided() {
     let mut client = Wire::connect(running.http).await;
     for _ in 0..8 {
         assert_eq!(
-            client.ask(&post("Content-Length: 2", "ab")).await.body,
+            client
+                .round_trip(&post("Content-Length: 2", "ab"))
+                .await
+                .body,
             "ab"
         );
     }
@@ -108,7 +111,7 @@ async fn a_sent_request_is_retried_only_if_it_is_idempotent_and_has_no_body() {
         let mut client = running.begin(request).await;
         let other = tokio::select! {
             accepted = one.accept() => (Wire(accepted.unwrap().0), &two),
-            accepted = soon(two.accept()) => (Wire(accepted.unwrap().0), &one),
+            accepted = with_timeout(two.accept()) => (Wire(accepted.unwrap().0), &one),
         };
         let (mut failing, other) = other;
         failing.head().await;
@@ -190,7 +193,7 @@ async fn a_limited_number_of_requests_wait_for_a_sleeping_service() {
     let running = Running::with(limits, config(vec![sleeping()])).await;
     let mut waiting = running.proxy.waiting();
     let mut held = running.begin(&post("Content-Length: 2", "ab")).await;
-    soon(waiting.wait_for(|services| services.contains("web")))
+    with_timeout(waiting.wait_for(|services| services.contains("web")))
         .await
         .unwrap();
     assert_eq!(running.proxy.stats().targets[0].active, 1);

@@ -32,14 +32,16 @@ impl Load {
         for index in 0..4 {
             let answered = Arc::clone(&load.answered);
             let stop = load.stop.clone();
-            let go_on = move || {
+            let count_and_continue = move || {
                 answered[index].fetch_add(1, Relaxed);
                 !stop.is_cancelled()
             };
             if index % 2 == 0 {
-                load.clients.spawn(http1_client(address, go_on));
+                load.clients
+                    .spawn(http1_client(address, count_and_continue));
             } else {
-                load.clients.spawn(http2_client(address, go_on));
+                load.clients
+                    .spawn(http2_client(address, count_and_continue));
             }
         }
         load
@@ -55,14 +57,14 @@ impl Load {
 
     async fn finish(self) {
         self.stop.cancel();
-        soon(self.clients.join_all()).await;
+        with_timeout(self.clients.join_all()).await;
     }
 }
 
-async fn http1_client(address: SocketAddr, go_on: impl Fn() -> bool) {
+async fn http1_client(address: SocketAddr, count_and_continue: impl Fn() -> bool) {
     let mut client = Wire::connect(address).await;
-    while go_on() {
-        let response = client.ask(&post("Content-Length: 2", "ab")).await;
+    while count_and_continue() {
+        let response = client.round_trip(&post("Content-Length: 2", "ab")).await;
         assert_eq!((response.status, &*response.body), (200, "ab"));
         if response.header("connection") == "close" {
             client = Wire::connect(address).await;
@@ -70,12 +72,12 @@ async fn http1_client(address: SocketAddr, go_on: impl Fn() -> bool) {
     }
 }
 
-async fn http2_client(address: SocketAddr, go_on: impl Fn() -> bool) {
+async fn http2_client(address: SocketAddr, count_and_continue: impl Fn() -> bool) {
     let mut client = http2(Wire::connect(address).await.0).await;
-    while go_on() {
+    while count_and_continue() {
         let body = http_body_util::Full::from("ab");
         let request = Request::post("http://a.test/").body(body).unwrap();
-        match soon(client.try_send_request(request)).await {
+        match with_timeout(client.try_send_request(request)).await {
             Ok(response) => assert_eq!(response.collect().await.unwrap().to_bytes(), "ab"),
             Err(error) => {
                 // After GOAWAY, the client itself declines to send the request.
@@ -103,7 +105,7 @@ async fn a_removed_backend_is_drained_when_its_response_ends() {
     assert!(is_drained());
 
     running.configure(config(Vec::new()));
-    tokio::join!(soon(running.proxy.drained()), backend.send("ok"));
+    tokio::join!(with_timeout(running.proxy.drained()), backend.send("ok"));
     assert_eq!(client.read_through("ok").await, "ok");
     assert_eq!(backend.rest().await, "");
 }
@@ -121,7 +123,7 @@ async fn replacing_backends_under_load_loses_no_request() {
         let mut route = route("a.test", &[new.http]);
         route.targets[0].h2c = round % 2 == 0;
         running.configure(config(vec![route]));
-        soon(running.proxy.drained()).await;
+        with_timeout(running.proxy.drained()).await;
         std::mem::replace(&mut old, new).serving.abort();
     }
     load.finish().await;
@@ -148,7 +150,7 @@ async fn handing_the_listener_to_another_proxy_loses_no_request() {
         load.advance().await;
         let (guard, serving) = std::mem::replace(&mut current, start());
         drop(guard);
-        soon(serving).await.unwrap();
+        with_timeout(serving).await.unwrap();
     }
     load.advance().await;
     load.finish().await;
@@ -166,9 +168,9 @@ async fn a_stopping_proxy_announces_the_close_or_waits_before_it() {
     assert_eq!(used.message().await.header("connection"), "");
     unused.message().await;
     running.stop.cancel();
-    assert_eq!(used.ask(GET).await.header("connection"), "close");
+    assert_eq!(used.round_trip(GET).await.header("connection"), "close");
     assert_eq!(used.rest().await, "");
     assert_eq!(unused.rest().await, "");
     drop((used, unused));
-    soon(running.serving).await.unwrap();
+    with_timeout(running.serving).await.unwrap();
 }

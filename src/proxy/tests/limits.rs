@@ -57,7 +57,7 @@ async fn conflicting_lengths_are_refused() {
     let request = Request::post("http://a.test/").header("content-length", 1);
     let request = request.header("content-length", 2).body("a".into());
     // hyper may reset the stream before the proxy sees it.
-    match soon(running.http2().await.send_request(request.unwrap())).await {
+    match with_timeout(running.http2().await.send_request(request.unwrap())).await {
         Ok(response) => assert_eq!(response.status(), 400),
         Err(error) => assert!(format!("{error:?}").contains("PROTOCOL_ERROR, Remote")),
     }
@@ -66,15 +66,18 @@ async fn conflicting_lengths_are_refused() {
     let both = "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n";
     let mut client = Wire::connect(running.http).await;
     let length = format!("Content-Length: {}", both.len());
-    assert_eq!(client.ask(&post(&length, both)).await.body, both);
+    assert_eq!(client.round_trip(&post(&length, both)).await.body, both);
     let chunks = format!("{:x}\r\n{both}\r\n0\r\n\r\n", both.len());
     let response = client
-        .ask(&post("Transfer-Encoding: chunked", &chunks))
+        .round_trip(&post("Transfer-Encoding: chunked", &chunks))
         .await;
     assert_eq!(response.status, 200);
     client.read_through("\r\n0\r\n\r\n").await;
     assert_eq!(
-        client.ask(&post(both.trim(), "0\r\n\r\n")).await.status,
+        client
+            .round_trip(&post(both.trim(), "0\r\n\r\n"))
+            .await
+            .status,
         400
     );
     assert_eq!(client.rest().await, "");
@@ -94,13 +97,13 @@ async fn a_body_over_the_limit_never_arrives_complete() {
     let mut client = running.begin(&request).await;
     let (mut backend, _) = Wire::accept(&listener).await;
     backend.read_through("abcd\r\n").await;
-    assert_eq!(client.ask("1\r\ne\r\n0\r\n\r\n").await.status, 413);
+    assert_eq!(client.round_trip("1\r\ne\r\n0\r\n\r\n").await.status, 413);
     assert_eq!(backend.rest().await, "");
     assert_eq!(running.proxy.stats().targets[0].tasks[0].errors, 0);
 }
 
 #[tokio::test]
-async fn the_timeout_blames_the_side_that_is_silent() {
+async fn timeout_is_attributed_to_the_stalled_side() {
     let (_listener, address) = listen().await;
     let mut route = route("a.test", &[address]);
     route.timeout = Some(SHORT);
@@ -139,7 +142,7 @@ async fn an_upload_may_take_longer_than_the_timeout() {
 }
 
 #[tokio::test]
-async fn silent_bodies_and_tunnels_are_closed() {
+async fn idle_bodies_and_tunnels_are_closed() {
     let (listener, address) = listen().await;
     let route = Route {
         idle_timeout: Some(SHORT),
@@ -176,13 +179,13 @@ async fn slow_handshakes_and_headers_are_cut_off() {
     trickling.message().await;
     assert_eq!(Wire::connect(running.http).await.rest().await, "");
     trickling.send("GET /").await;
-    soon(async {
+    with_timeout(async {
         while trickling.0.write_all(b"a").await.is_ok() {
             tokio::time::sleep(SHORT / 10).await;
         }
     })
     .await;
-    assert_eq!(kept.ask(GET).await.status, 404);
+    assert_eq!(kept.round_trip(GET).await.status, 404);
 }
 
 #[tokio::test]
@@ -224,7 +227,7 @@ async fn a_client_that_stops_reading_is_cut_off() {
         let (mut backend, _) = Wire::accept(&listener).await;
         backend.send("HTTP/1.1 200 OK\r\n\r\n").await;
         let chunk = vec![0; 1 << 16];
-        soon(async { while backend.0.write_all(&chunk).await.is_ok() {} }).await;
+        with_timeout(async { while backend.0.write_all(&chunk).await.is_ok() {} }).await;
     }
     assert_eq!(running.proxy.stats().targets[0].active, 0);
 }
@@ -251,15 +254,15 @@ async fn one_address_cannot_take_all_connections() {
     let running = Running::with(limits, config(vec![route("a.test", &[address])])).await;
     let unrouted = GET.replace("a.test", "b.test");
     let mut idle = Wire::connect_from(2, running.http).await;
-    idle.ask(&unrouted).await;
+    idle.round_trip(&unrouted).await;
     let mut busy = Vec::new();
     for _ in 0..3 {
         busy.push((running.begin(GET).await, Wire::accept(&listener).await));
     }
     assert_eq!(Wire::connect(running.http).await.rest().await, "");
     let mut newcomer = Wire::connect_from(3, running.http).await;
-    assert_eq!(newcomer.ask(&unrouted).await.status, 404);
-    assert_eq!(idle.ask(&unrouted).await.status, 404);
+    assert_eq!(newcomer.round_trip(&unrouted).await.status, 404);
+    assert_eq!(idle.round_trip(&unrouted).await.status, 404);
     let stats = running.proxy.stats();
     assert_eq!((stats.refused, stats.targets[0].active), (2, 2));
 }

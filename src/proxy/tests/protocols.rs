@@ -104,7 +104,7 @@ async fn continue_is_sent_only_for_a_request_that_is_forwarded() {
     assert_eq!(running.raw(&expecting(3)).await.status, 413);
     let mut client = running.begin(&expecting(2)).await;
     assert_eq!(client.head().await.status, 100);
-    let response = client.ask("ab").await;
+    let response = client.round_trip("ab").await;
     assert_eq!(
         (&*response.body, &*response.header("got-expect")),
         ("ab", "")
@@ -150,12 +150,12 @@ async fn grpc_streams_over_http2_with_trailers() {
         .header("content-type", "application/grpc+proto")
         .header("te", "trailers");
     let request = request.body(StreamBody::new(body)).unwrap();
-    let mut response = soon(client.send_request(request)).await.unwrap();
+    let mut response = with_timeout(client.send_request(request)).await.unwrap();
     assert_eq!(response.headers()["version"], "HTTP/2.0");
     assert_eq!(response.headers()["got-te"], "trailers");
     let mut echoed = async |frame| {
         frames.unbounded_send(Ok(frame)).unwrap();
-        soon(response.frame()).await.unwrap().unwrap()
+        with_timeout(response.frame()).await.unwrap().unwrap()
     };
     let message = echoed(Frame::data("one".into())).await;
     assert_eq!(message.into_data().unwrap(), "one");
@@ -187,7 +187,7 @@ async fn an_upgraded_connection_carries_bytes_and_outlives_its_route() {
     assert_eq!(running.proxy.stats().targets[0].active, 1);
 
     running.configure(config(Vec::new()));
-    soon(running.proxy.drained()).await;
+    with_timeout(running.proxy.drained()).await;
     running.stop.cancel();
     client.send("late.").await;
     assert_eq!(backend.read_through(".").await, "late.");
@@ -195,7 +195,7 @@ async fn an_upgraded_connection_carries_bytes_and_outlives_its_route() {
     drop(client);
     assert_eq!(backend.rest().await, "");
     drop(backend);
-    soon(running.serving).await.unwrap();
+    with_timeout(running.serving).await.unwrap();
 }
 
 #[tokio::test]

@@ -221,9 +221,9 @@ async fn a_trusted_proxy_decides_the_client_and_the_scheme() {
         let response = running.get("a.test", "/", &format!("{claim}\r\n")).await;
         assert_eq!(response.status, status, "{claim}");
     }
-    let mut stranger = Wire::connect_from(2, running.http).await;
+    let mut other_client = Wire::connect_from(2, running.http).await;
     let request = format!("GET / HTTP/1.1\r\nHost: a.test\r\n{CLAIMS}\r\n");
-    assert_eq!(stranger.ask(&request).await.status, 403);
+    assert_eq!(other_client.round_trip(&request).await.status, 403);
 }
 
 #[tokio::test]
@@ -252,7 +252,7 @@ async fn basic_authentication_follows_the_secret() {
 }
 
 #[tokio::test]
-async fn unusable_rules_are_reported_and_admit_nobody() {
+async fn invalid_access_rules_are_reported_and_deny_all() {
     let backend = [echo("web").await];
     let running = Running::new(Vec::new()).await;
     let problems = running.proxy.configure(config(vec![

@@ -30,7 +30,7 @@ pub(super) const SHORT: Duration = Duration::from_millis(100);
 const WAIT: WaitLimit = WaitLimit(Duration::from_secs(12));
 
 /// Fails the test instead of letting it hang.
-pub(super) async fn soon<T>(future: impl Future<Output = T>) -> T {
+pub(super) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
     WAIT.within("the proxy responds", future).await
 }
 
@@ -227,7 +227,7 @@ impl Wire {
 
     /// Accepts a connection, and reads a request's head.
     pub(super) async fn accept(listener: &TcpListener) -> (Self, Message) {
-        let mut wire = Self(soon(listener.accept()).await.unwrap().0);
+        let mut wire = Self(with_timeout(listener.accept()).await.unwrap().0);
         let head = wire.head().await;
         (wire, head)
     }
@@ -235,13 +235,15 @@ impl Wire {
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
     pub(super) async fn send(&mut self, text: &str) {
-        soon(self.0.write_all(text.as_bytes())).await.unwrap();
+        with_timeout(self.0.write_all(text.as_bytes()))
+            .await
+            .unwrap();
     }
 
     pub(super) async fn read_through(&mut self, end: &str) -> String {
         let mut bytes = Vec::new();
         while !bytes.ends_with(end.as_bytes()) {
-            let byte = soon(self.0.read_u8()).await;
+            let byte = with_timeout(self.0.read_u8()).await;
             bytes.push(byte.unwrap_or_else(|_| panic!("closed after {}", bytes.escape_ascii())));
         }
         String::from_utf8_lossy(&bytes).into_owned()
@@ -250,7 +252,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
     /// What arrives until the other end closes or resets the connection.
     pub(super) async fn rest(&mut self) -> String {
         let mut bytes = Vec::new();
-        soon(self.0.read_to_end(&mut bytes)).await.ok();
+        with_timeout(self.0.read_to_end(&mut bytes)).await.ok();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
@@ -272,12 +274,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
     pub(super) async fn message(&mut self) -> Message {
         let mut message = self.head().await;
         let mut body = vec![0; message.header("content-length").parse().unwrap_or(0)];
-        soon(self.0.read_exact(&mut body)).await.unwrap();
+        with_timeout(self.0.read_exact(&mut body)).await.unwrap();
         message.body = String::from_utf8(body).unwrap();
         message
     }
 
-    pub(super) async fn ask(&mut self, request: &str) -> Message {
+    pub(super) async fn round_trip(&mut self, request: &str) -> Message {
         self.send(request).await;
         self.message().await
     }
@@ -301,9 +303,9 @@ pub(super) async fn fetch(
     body: &str,
 ) -> Message {
     let request = request.body(body.to_owned().into()).unwrap();
-    let response = soon(sender.send_request(request)).await.unwrap();
+    let response = with_timeout(sender.send_request(request)).await.unwrap();
     let (head, body) = response.into_parts();
-    let body = soon(body.collect()).await.unwrap().to_bytes();
+    let body = with_timeout(body.collect()).await.unwrap().to_bytes();
     Message {
         status: head.status.as_u16(),
         headers: head.headers,
@@ -362,5 +364,5 @@ pub(super) async fn handshake(
     name: &'static str,
 ) -> std::io::Result<TlsStream<TcpStream>> {
     let socket = Wire::connect(running.https).await.0;
-    soon(connector.connect(name.try_into().unwrap(), socket)).await
+    with_timeout(connector.connect(name.try_into().unwrap(), socket)).await
 }

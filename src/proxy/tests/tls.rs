@@ -30,7 +30,7 @@ async fn both_versions_of_tls_are_served_and_resumed() {
         for kind in [HandshakeKind::Full, HandshakeKind::Resumed] {
             let mut client = Wire(handshake(&connector, &running, "a.test").await.unwrap());
             assert_eq!(client.0.get_ref().1.handshake_kind(), Some(kind));
-            let response = client.ask(GET).await;
+            let response = client.round_trip(GET).await;
             assert_eq!(response.header("got-x-forwarded-proto"), "https");
             assert_eq!(response.header("got-x-forwarded-port"), "443");
             running.configure(config.clone());
@@ -39,7 +39,7 @@ async fn both_versions_of_tls_are_served_and_resumed() {
 }
 
 #[tokio::test]
-async fn the_name_chooses_the_certificate() {
+async fn sni_selects_the_certificate() {
     let (running, _) = secure().await;
     let connector = connector(&TLS13, "http/1.1");
     for name in ["x.b.test", "127.0.0.1"] {
@@ -111,7 +111,7 @@ async fn large_bodies_pass_through_tls() {
         writer.flush().await
     };
     let receive = reader.read_to_string(&mut response);
-    soon(async { tokio::try_join!(send, receive) })
+    with_timeout(async { tokio::try_join!(send, receive) })
         .await
         .unwrap();
     assert!(response.split_once("\r\n\r\n").unwrap().1 == body);

@@ -37,24 +37,24 @@ pub(crate) struct CreateRequest {
 
 /// Builds the requests for an engine with API version 1.`minor`.
 pub(crate) fn create_request(
-    want: &DesiredContainer,
+    desired: &DesiredContainer,
     minor: usize,
 ) -> Result<CreateRequest, RuntimeError> {
-    let spec = &want.spec;
-    let (networking_config, connect) = endpoints(want, minor);
+    let spec = &desired.spec;
+    let (networking_config, connect) = endpoints(desired, minor);
     let body = ContainerCreateBody {
         image: Some(spec.image.clone()),
         entrypoint: list(&spec.command),
         cmd: list(&spec.args),
         env: list(&spec.env),
         hostname: text(&spec.hostname),
-        domainname: text(&want.domain_name),
+        domainname: text(&desired.domain_name),
         working_dir: text(&spec.dir),
         user: text(&spec.user),
-        labels: Some(want.labels.clone().into_iter().collect()),
+        labels: Some(desired.labels.clone().into_iter().collect()),
         tty: flag(spec.tty),
         open_stdin: flag(spec.open_stdin),
-        stdin_once: flag(want.stdin_once),
+        stdin_once: flag(desired.stdin_once),
         stop_signal: text(&spec.stop_signal),
         // This applies to a manual `docker stop`. The agent passes the timeout with each stop.
         stop_timeout: Some(whole_seconds(spec.stop_grace_period().0)),
@@ -63,36 +63,36 @@ pub(crate) fn create_request(
             .as_ref()
             .map(|check| health_config(check, minor)),
         exposed_ports: list(
-            &want
+            &desired
                 .host_ports
                 .iter()
                 .map(|it| port_key(&it.port))
                 .collect::<Vec<_>>(),
         ),
-        host_config: Some(host_config(want, minor)?),
+        host_config: Some(host_config(desired, minor)?),
         networking_config,
         ..ContainerCreateBody::default()
     };
     Ok(CreateRequest { body, connect })
 }
 
-fn host_config(want: &DesiredContainer, minor: usize) -> Result<HostConfig, RuntimeError> {
-    let spec = &want.spec;
+fn host_config(desired: &DesiredContainer, minor: usize) -> Result<HostConfig, RuntimeError> {
+    let spec = &desired.spec;
     let dns = spec.dns_config.clone().unwrap_or_default();
-    let asked = asked(&want.host_config)?;
+    let user_host_config = user_host_config(&desired.host_config)?;
     Ok(HostConfig {
-        network_mode: network_mode(want),
+        network_mode: network_mode(desired),
         // Tasks run once. The managers decide whether to replace them.
         restart_policy: Some(RestartPolicy {
             name: Some(RestartPolicyNameEnum::NO),
             maximum_retry_count: None,
         }),
         mounts: mounts(&spec.mounts, minor)?,
-        nano_cpus: amount(want.limits.nano_cpus),
-        memory: amount(want.limits.memory_bytes),
-        pids_limit: amount(want.limits.pids),
-        memory_reservation: amount(want.reservations.memory_bytes),
-        ulimits: list(&ulimits(want)),
+        nano_cpus: amount(desired.limits.nano_cpus),
+        memory: amount(desired.limits.memory_bytes),
+        pids_limit: amount(desired.limits.pids),
+        memory_reservation: amount(desired.reservations.memory_bytes),
+        ulimits: list(&ulimits(desired)),
         cap_add: list(&spec.capability_add),
         cap_drop: list(&spec.capability_drop),
         sysctls: (!spec.sysctls.is_empty()).then(|| spec.sysctls.clone().into_iter().collect()),
@@ -101,45 +101,48 @@ fn host_config(want: &DesiredContainer, minor: usize) -> Result<HostConfig, Runt
         group_add: list(&spec.groups),
         oom_score_adj: amount(spec.oom_score_adj),
         extra_hosts: list(&extra_hosts(&spec.hosts)),
-        dns: list(&want.name_servers),
+        dns: list(&desired.name_servers),
         dns_search: list(&dns.search),
         dns_options: list(&dns.options),
-        port_bindings: port_bindings(&want.host_ports),
-        log_config: want.log_driver.as_ref().map(|driver| HostConfigLogConfig {
-            typ: text(&driver.name),
-            config: Some(driver.options.clone().into_iter().collect()),
-        }),
-        devices: list(&devices(want)),
-        device_requests: list(&device_requests(want)),
-        security_opt: list(&security_options(want)),
-        memory_swap: memory_swap(want),
-        memory_swappiness: want.swap.readiness,
-        ..asked
+        port_bindings: port_bindings(&desired.host_ports),
+        log_config: desired
+            .log_driver
+            .as_ref()
+            .map(|driver| HostConfigLogConfig {
+                typ: text(&driver.name),
+                config: Some(driver.options.clone().into_iter().collect()),
+            }),
+        devices: list(&devices(desired)),
+        device_requests: list(&device_requests(desired)),
+        security_opt: list(&security_options(desired)),
+        memory_swap: memory_swap(desired),
+        memory_swappiness: desired.swap.readiness,
+        ..user_host_config
     })
 }
 
 /// Converts the `HostConfig` that the user specified in the engine's own format.
-fn asked(host_config: &HostConfigAsked) -> Result<HostConfig, RuntimeError> {
+fn user_host_config(host_config: &HostConfigAsked) -> Result<HostConfig, RuntimeError> {
     let words = serde_json::to_value(host_config).and_then(serde_json::from_value);
     words.map_err(|error| RuntimeError::Refused(format!("invalid HostConfig: {error}")))
 }
 
 /// Returns the engine's `MemorySwap`, which is the total of memory and swap.
-fn memory_swap(want: &DesiredContainer) -> Option<i64> {
-    let beyond = want.swap.bytes?;
+fn memory_swap(desired: &DesiredContainer) -> Option<i64> {
+    let beyond = desired.swap.bytes?;
     Some(match beyond {
         ..0 => -1,
-        _ => want.limits.memory_bytes.saturating_add(beyond),
+        _ => desired.limits.memory_bytes.saturating_add(beyond),
     })
 }
 
-fn network_mode(want: &DesiredContainer) -> Option<String> {
-    match &want.networking {
+fn network_mode(desired: &DesiredContainer) -> Option<String> {
+    match &desired.networking {
         Networking::Overlays(networks) => {
             networks.first().map(|network| network.engine_name.clone())
         }
         Networking::EngineDefault => {
-            let first = want.local_networks.first();
+            let first = desired.local_networks.first();
             first.map(|network| network.engine_name.clone())
         }
         Networking::Host => Some("host".to_owned()),
@@ -149,26 +152,31 @@ fn network_mode(want: &DesiredContainer) -> Option<String> {
 }
 
 fn endpoints(
-    want: &DesiredContainer,
+    desired: &DesiredContainer,
     minor: usize,
 ) -> (Option<NetworkingConfig>, Vec<(String, EndpointSettings)>) {
-    let networks = match &want.networking {
+    let networks = match &desired.networking {
         Networking::Overlays(networks) => networks.as_slice(),
-        Networking::EngineDefault if !want.local_networks.is_empty() => &[],
+        Networking::EngineDefault if !desired.local_networks.is_empty() => &[],
         _ => return (None, Vec::new()),
     };
-    let way_out = networks.iter().position(|network| !network.internal);
-    let way_out = way_out.or(want.local_networks.is_empty().then_some(0));
+    let gateway_index = networks.iter().position(|network| !network.internal);
+    let gateway_index = gateway_index.or(desired.local_networks.is_empty().then_some(0));
     let mut all: Vec<(String, EndpointSettings)> = networks
         .iter()
         .enumerate()
         .map(|(place, network)| {
-            let settings = endpoint(network, Some(place) == way_out, minor);
+            let settings = endpoint(network, Some(place) == gateway_index, minor);
             (network.engine_name.clone(), settings)
         })
         .collect();
-    let local = want.local_networks.iter();
-    all.extend(local.map(|it| (it.engine_name.clone(), local_endpoint(it, way_out, minor))));
+    let local = desired.local_networks.iter();
+    all.extend(local.map(|it| {
+        (
+            it.engine_name.clone(),
+            local_endpoint(it, gateway_index, minor),
+        )
+    }));
     let later = if minor < MANY_NETWORKS && !all.is_empty() {
         all.split_off(1)
     } else {
@@ -180,7 +188,7 @@ fn endpoints(
     (Some(config), later)
 }
 
-fn endpoint(network: &ContainerNetwork, way_out: bool, minor: usize) -> EndpointSettings {
+fn endpoint(network: &ContainerNetwork, gateway_index: bool, minor: usize) -> EndpointSettings {
     EndpointSettings {
         ipam_config: Some(EndpointIpamConfig {
             ipv4_address: Some(network.address.to_string()),
@@ -190,7 +198,7 @@ fn endpoint(network: &ContainerNetwork, way_out: bool, minor: usize) -> Endpoint
         // Older engines derive this same MAC address from the IP address. Newer ones would pick a
         // random one.
         mac_address: (minor >= MANY_NETWORKS).then(|| mac_of(network.address).to_string()),
-        gw_priority: (way_out && minor >= GATEWAY_PRIORITY).then_some(1),
+        gw_priority: (gateway_index && minor >= GATEWAY_PRIORITY).then_some(1),
         ..EndpointSettings::default()
     }
 }
@@ -217,8 +225,9 @@ fn health_config(check: &Healthcheck, minor: usize) -> HealthConfig {
     }
 }
 
-fn ulimits(want: &DesiredContainer) -> Vec<ResourcesUlimits> {
-    want.spec
+fn ulimits(desired: &DesiredContainer) -> Vec<ResourcesUlimits> {
+    desired
+        .spec
         .ulimits
         .iter()
         .map(|limit| ResourcesUlimits {
@@ -241,8 +250,8 @@ fn extra_hosts(lines: &[String]) -> Vec<String> {
         .collect()
 }
 
-fn devices(want: &DesiredContainer) -> Vec<ApiDevice> {
-    let devices = want.devices.iter().map(|device| ApiDevice {
+fn devices(desired: &DesiredContainer) -> Vec<ApiDevice> {
+    let devices = desired.devices.iter().map(|device| ApiDevice {
         path_on_host: text(&device.path_on_host),
         path_in_container: text(&device.path_in_container),
         cgroup_permissions: text(&device.cgroup_permissions),
@@ -250,15 +259,18 @@ fn devices(want: &DesiredContainer) -> Vec<ApiDevice> {
     devices.collect()
 }
 
-fn device_requests(want: &DesiredContainer) -> Vec<ApiDeviceRequest> {
-    let requests = want.device_requests.iter().map(|request| ApiDeviceRequest {
-        driver: text(&request.driver),
-        count: amount(request.count),
-        device_ids: list(&request.device_ids),
-        capabilities: list(&request.capabilities),
-        options: (!request.options.is_empty())
-            .then(|| request.options.clone().into_iter().collect()),
-    });
+fn device_requests(desired: &DesiredContainer) -> Vec<ApiDeviceRequest> {
+    let requests = desired
+        .device_requests
+        .iter()
+        .map(|request| ApiDeviceRequest {
+            driver: text(&request.driver),
+            count: amount(request.count),
+            device_ids: list(&request.device_ids),
+            capabilities: list(&request.capabilities),
+            options: (!request.options.is_empty())
+                .then(|| request.options.clone().into_iter().collect()),
+        });
     requests.collect()
 }
 
@@ -290,9 +302,9 @@ fn port_bindings(ports: &[HostPort]) -> Option<PortMap> {
 }
 
 /// Returns the security options, including those translated from Docker's `Privileges`.
-fn security_options(want: &DesiredContainer) -> Vec<String> {
-    let mut options = want.host_config.security_opt.clone();
-    let privileges = want.spec.privileges();
+fn security_options(desired: &DesiredContainer) -> Vec<String> {
+    let mut options = desired.host_config.security_opt.clone();
+    let privileges = desired.spec.privileges();
     if privileges.no_new_privileges {
         options.push("no-new-privileges".to_owned());
     }

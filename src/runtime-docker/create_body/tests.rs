@@ -9,7 +9,7 @@ use swarmr_spec::service::{LogDriver, Resources};
 
 use super::*;
 
-fn want(spec: Value) -> DesiredContainer {
+fn desired(spec: Value) -> DesiredContainer {
     DesiredContainer {
         name: "web.1.x".to_owned(),
         labels: [("a".to_owned(), "b".to_owned())].into(),
@@ -32,19 +32,19 @@ fn want(spec: Value) -> DesiredContainer {
 }
 
 #[test]
-fn devices_are_handed_on() {
-    let mut want = want(json!({"Image": "web:1"}));
-    want.devices = vec![DeviceMapping {
+fn devices_are_passed_to_the_engine() {
+    let mut desired = desired(json!({"Image": "web:1"}));
+    desired.devices = vec![DeviceMapping {
         path_on_host: "/dev/fake0".to_owned(),
         path_in_container: "/dev/x".to_owned(),
         cgroup_permissions: "rw".to_owned(),
     }];
-    want.device_requests = vec![DeviceRequest {
+    desired.device_requests = vec![DeviceRequest {
         driver: "nvidia".to_owned(),
         device_ids: vec!["1".to_owned()],
         ..DeviceRequest::gpus(0)
     }];
-    let (body, _) = rendered(&want, 53);
+    let (body, _) = rendered(&desired, 53);
     assert_eq!(
         body["HostConfig"]["Devices"],
         json!([{"PathOnHost": "/dev/fake0", "PathInContainer": "/dev/x", "CgroupPermissions": "rw"}])
@@ -57,7 +57,7 @@ fn devices_are_handed_on() {
 
 #[test]
 fn service_extensions_map_to_engine_fields() {
-    let mut want = want(json!({"Image": "web:1", "Privileges": {"NoNewPrivileges": true}}));
+    let mut desired = desired(json!({"Image": "web:1", "Privileges": {"NoNewPrivileges": true}}));
     let message = json!({
         "Privileged": true, "ShmSize": 1 << 20, "IpcMode": "host", "PidMode": "host", "UsernsMode": "host",
         "UTSMode": "host", "CgroupnsMode": "host", "CgroupParent": "/a", "Runtime": "runc",
@@ -68,15 +68,15 @@ fn service_extensions_map_to_engine_fields() {
         "BlkioDeviceReadBps": [{"Path": "/dev/a", "Rate": 1}], "BlkioDeviceWriteBps": [{"Path": "/dev/a", "Rate": 2}],
         "BlkioDeviceReadIOps": [{"Path": "/dev/a", "Rate": 3}], "BlkioDeviceWriteIOps": [{"Path": "/dev/a", "Rate": 4}],
     });
-    want.host_config = serde_json::from_value(message.clone()).unwrap();
-    assert!(want.host_config.other.is_empty());
-    want.host_config.security_opt = vec!["label=disable".to_owned()];
-    want.limits.memory_bytes = 100;
-    want.swap = Swap {
+    desired.host_config = serde_json::from_value(message.clone()).unwrap();
+    assert!(desired.host_config.other.is_empty());
+    desired.host_config.security_opt = vec!["label=disable".to_owned()];
+    desired.limits.memory_bytes = 100;
+    desired.swap = Swap {
         bytes: Some(20),
         readiness: Some(0),
     };
-    let (body, _) = rendered(&want, 53);
+    let (body, _) = rendered(&desired, 53);
     let host = &body["HostConfig"];
     for (name, value) in message.as_object().unwrap() {
         assert_eq!(&host[name], value, "{name}");
@@ -87,8 +87,8 @@ fn service_extensions_map_to_engine_fields() {
     );
     assert_eq!(host["MemorySwap"], 120);
     assert_eq!(host["MemorySwappiness"], 0);
-    want.swap.bytes = Some(-1);
-    assert_eq!(rendered(&want, 53).0["HostConfig"]["MemorySwap"], -1);
+    desired.swap.bytes = Some(-1);
+    assert_eq!(rendered(&desired, 53).0["HostConfig"]["MemorySwap"], -1);
 }
 
 fn network(name: &str, last: u8, internal: bool) -> ContainerNetwork {
@@ -100,8 +100,8 @@ fn network(name: &str, last: u8, internal: bool) -> ContainerNetwork {
     }
 }
 
-fn rendered(want: &DesiredContainer, minor: usize) -> (Value, Value) {
-    let request = create_request(want, minor).unwrap();
+fn rendered(desired: &DesiredContainer, minor: usize) -> (Value, Value) {
+    let request = create_request(desired, minor).unwrap();
     (
         serde_json::to_value(request.body).unwrap(),
         serde_json::to_value(request.connect).unwrap(),
@@ -110,7 +110,7 @@ fn rendered(want: &DesiredContainer, minor: usize) -> (Value, Value) {
 
 #[test]
 fn plain_container_has_a_minimal_body() {
-    let (body, connect) = rendered(&want(json!({"Image": "web:1"})), 53);
+    let (body, connect) = rendered(&desired(json!({"Image": "web:1"})), 53);
     assert_eq!(
         body,
         json!({
@@ -125,7 +125,7 @@ fn plain_container_has_a_minimal_body() {
 
 #[test]
 fn every_field_of_a_spec_reaches_the_engine() {
-    let mut want = want(json!({
+    let mut desired = desired(json!({
         "Image": "web:1",
         "Command": ["/entry"],
         "Args": ["-v"],
@@ -159,18 +159,18 @@ fn every_field_of_a_spec_reaches_the_engine() {
             "SELinuxContext": {"Disable": false, "User": "u"},
         },
     }));
-    want.limits = Resources {
+    desired.limits = Resources {
         nano_cpus: 500_000_000,
         memory_bytes: 1 << 20,
         pids: 7,
         ..Resources::default()
     };
-    want.reservations.memory_bytes = 1 << 19;
-    want.log_driver = Some(LogDriver {
+    desired.reservations.memory_bytes = 1 << 19;
+    desired.log_driver = Some(LogDriver {
         name: "json-file".to_owned(),
         options: [("max-size".to_owned(), "1m".to_owned())].into(),
     });
-    want.name_servers = vec!["10.0.1.1".to_owned(), "1.1.1.1".to_owned()];
+    desired.name_servers = vec!["10.0.1.1".to_owned(), "1.1.1.1".to_owned()];
     let port = |published_port, host_ips: &[&str]| HostPort {
         port: PortConfig {
             target_port: 80,
@@ -179,8 +179,8 @@ fn every_field_of_a_spec_reaches_the_engine() {
         },
         host_ips: host_ips.iter().map(|ip| ip.parse().unwrap()).collect(),
     };
-    want.host_ports = vec![port(8080, &[]), port(80, &["192.0.2.5", "::1"])];
-    let (body, _) = rendered(&want, 53);
+    desired.host_ports = vec![port(8080, &[]), port(80, &["192.0.2.5", "::1"])];
+    let (body, _) = rendered(&desired, 53);
     assert_eq!(
         body,
         json!({
@@ -237,11 +237,11 @@ fn every_field_of_a_spec_reaches_the_engine() {
 }
 
 #[test]
-fn a_profile_of_ones_own_is_given_as_json() {
+fn custom_seccomp_profile_is_passed_as_json() {
     let profile = json!({"Mode": "custom", "Profile": "eyJhIjoxfQ=="});
     let privileges = json!({"Seccomp": profile, "AppArmor": {"Mode": "disabled"}});
     let (body, _) = rendered(
-        &want(json!({"Image": "web:1", "Privileges": privileges})),
+        &desired(json!({"Image": "web:1", "Privileges": privileges})),
         53,
     );
     let options = json!(["seccomp={\"a\":1}", "apparmor=unconfined"]);
@@ -250,10 +250,10 @@ fn a_profile_of_ones_own_is_given_as_json() {
 
 #[test]
 fn older_engines_get_one_network_at_once_and_the_others_before_the_start() {
-    let mut want = want(json!({"Image": "web:1", "Healthcheck": {"StartInterval": 2}}));
-    want.networking =
+    let mut desired = desired(json!({"Image": "web:1", "Healthcheck": {"StartInterval": 2}}));
+    desired.networking =
         Networking::Overlays(vec![network("in", 11, true), network("out", 12, false)]);
-    let (body, connect) = rendered(&want, 41);
+    let (body, connect) = rendered(&desired, 41);
     assert_eq!(body["HostConfig"]["NetworkMode"], "in");
     assert_eq!(
         body["NetworkingConfig"],
@@ -267,11 +267,11 @@ fn older_engines_get_one_network_at_once_and_the_others_before_the_start() {
 }
 
 #[test]
-fn newer_engines_get_all_networks_with_their_macs_and_the_way_out() {
-    let mut want = want(json!({"Image": "web:1"}));
-    want.networking =
+fn newer_engines_get_all_networks_with_macs_and_gateway_priority() {
+    let mut desired = desired(json!({"Image": "web:1"}));
+    desired.networking =
         Networking::Overlays(vec![network("in", 11, true), network("out", 12, false)]);
-    let (body, connect) = rendered(&want, 53);
+    let (body, connect) = rendered(&desired, 53);
     assert_eq!(
         body["NetworkingConfig"],
         json!({"EndpointsConfig": {
@@ -290,8 +290,8 @@ fn newer_engines_get_all_networks_with_their_macs_and_the_way_out() {
 }
 
 #[test]
-fn a_mount_that_no_engine_knows_is_refused() {
-    let want = want(json!({"Image": "web:1", "Mounts": [{"Type": "warp", "Target": "/x"}]}));
-    let refused = create_request(&want, 53).unwrap_err();
+fn unsupported_mount_type_is_refused() {
+    let desired = desired(json!({"Image": "web:1", "Mounts": [{"Type": "warp", "Target": "/x"}]}));
+    let refused = create_request(&desired, 53).unwrap_err();
     assert!(refused.to_string().contains("warp"), "{refused}");
 }

@@ -7,14 +7,14 @@ const ID_DIGITS: usize = 64;
 
 /// The cgroups of one container, as paths relative to the mounted hierarchies.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Groups<'a> {
+pub(crate) enum Cgroups<'a> {
     /// cgroup v2: one cgroup for all controllers.
     Unified(&'a str),
     /// cgroup v1: one cgroup per controller, by controller name.
     Separate(BTreeMap<&'a str, &'a str>),
 }
 
-impl<'a> Groups<'a> {
+impl<'a> Cgroups<'a> {
     /// Parses `/proc/PID/cgroup`, with lines such as `4:cpu,cpuacct:/docker/ID` or
     /// `0::/system.slice/docker-ID.scope`. Returns `None` if the process does not belong to the
     /// container.
@@ -26,7 +26,7 @@ impl<'a> Groups<'a> {
             let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else {
                 continue;
             };
-            let Some(path) = own(path, container) else {
+            let Some(path) = container_cgroup(path, container) else {
                 continue;
             };
             match controllers {
@@ -44,7 +44,7 @@ impl<'a> Groups<'a> {
 }
 
 /// Returns the cgroup named after the container. Its processes may be in child cgroups.
-fn own<'a>(path: &'a str, container: &str) -> Option<&'a str> {
+fn container_cgroup<'a>(path: &'a str, container: &str) -> Option<&'a str> {
     let begin = path
         .find(container)
         .filter(|_| container.len() == ID_DIGITS)?;
@@ -58,29 +58,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_containers_groups_are_found_in_both_versions() {
+    fn container_cgroups_are_found_in_v1_and_v2() {
         let id = "a1".repeat(32);
         let two = format!("0::/system.slice/docker-{id}.scope/init.scope\n");
         let path = format!("system.slice/docker-{id}.scope");
-        assert_eq!(Groups::find(&two, &id), Some(Groups::Unified(&path)));
+        assert_eq!(Cgroups::find(&two, &id), Some(Cgroups::Unified(&path)));
         let one = format!(
             "9:name=systemd:/docker/{id}\n4:memory:/docker/{id}\n2:cpu,cpuacct:/docker/{id}\n0::/docker/{id}\n"
         );
         let path = format!("docker/{id}");
         let names = ["cpu", "cpuacct", "memory", "name=systemd"];
         let separate = names.map(|name| (name, path.as_str())).into();
-        assert_eq!(Groups::find(&one, &id), Some(Groups::Separate(separate)));
+        assert_eq!(Cgroups::find(&one, &id), Some(Cgroups::Separate(separate)));
     }
 
     #[test]
-    fn a_process_that_is_no_longer_the_containers_is_none_of_its() {
+    fn process_outside_the_container_has_no_cgroups() {
         let one = "a1".repeat(32);
         let other = "b2".repeat(32);
         let groups = format!("0::/docker/{other}\n");
-        assert_eq!(Groups::find(&groups, &one), None);
+        assert_eq!(Cgroups::find(&groups, &one), None);
         for id in ["", "b2"] {
-            assert_eq!(Groups::find(&groups, id), None, "{id:?}");
+            assert_eq!(Cgroups::find(&groups, id), None, "{id:?}");
         }
-        assert_eq!(Groups::find("garbage\n::\n", &one), None);
+        assert_eq!(Cgroups::find("garbage\n::\n", &one), None);
     }
 }

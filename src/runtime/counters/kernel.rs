@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use swarmr_state::objects::task::ContainerStatus;
 use tokio::task::spawn_blocking;
 
-use super::cgroups::Groups;
+use super::cgroups::Cgroups;
 use super::{Counters, parse};
 
 /// Length of a `USER_HZ` tick, the unit in which `/proc` reports CPU time.
@@ -54,16 +54,16 @@ impl Kernel {
         // Check the cgroup after reading the network counters, because the PID may have been
         // reused.
         let groups = fs::read_to_string(process.join("cgroup")).ok()?;
-        let groups = Groups::find(&groups, &container.id.to_string())?;
+        let groups = Cgroups::find(&groups, &container.id.to_string())?;
         let root = self.sys.join("fs/cgroup");
         Some(match groups {
-            Groups::Unified(path) => unified(&root.join(path), network),
-            Groups::Separate(paths) => {
+            Cgroups::Unified(path) => read_cgroup_v2(&root.join(path), network),
+            Cgroups::Separate(paths) => {
                 let file = |controller: &str, name: &str| {
                     let path = paths.get(controller)?;
                     read(&root.join(controller).join(path).join(name))
                 };
-                separate(file, network)
+                read_cgroup_v1(file, network)
             }
         })
     }
@@ -81,7 +81,7 @@ impl Kernel {
     pub fn runs(&self, container: &ContainerStatus) -> bool {
         let process = self.proc.join(container.pid.to_string());
         let groups = read(&process.join("cgroup"));
-        groups.is_some_and(|it| Groups::find(&it, &container.id.to_string()).is_some())
+        groups.is_some_and(|it| Cgroups::find(&it, &container.id.to_string()).is_some())
     }
 
     /// Returns the host's memory, or `None` if the kernel does not report it.
@@ -115,12 +115,12 @@ impl Kernel {
     }
 
     /// Returns the host's counters. Network traffic is summed over the interfaces in `ways_out`.
-    pub fn machine(&self, ways_out: &[String]) -> Machine {
+    pub fn machine(&self, uplinks: &[String]) -> Machine {
         let cores = read(&self.proc.join("stat")).and_then(|text| parse::cores(&text));
         let memory = self.host_memory();
-        let passed = |counter: &str| {
+        let sum_counter = |counter: &str| {
             let folder = self.sys.join("class/net");
-            let counts = ways_out.iter().map(|name| {
+            let counts = uplinks.iter().map(|name| {
                 let text = read(&folder.join(name).join("statistics").join(counter))?;
                 parse::number(&text)
             });
@@ -131,8 +131,8 @@ impl Kernel {
             counters: Counters {
                 cpu_ns: cores.map(|(worked, _)| worked.saturating_mul(NS_PER_TICK)),
                 memory_bytes: memory.map(|it| it.total_bytes.saturating_sub(it.available_bytes)),
-                received_bytes: passed("rx_bytes"),
-                sent_bytes: passed("tx_bytes"),
+                received_bytes: sum_counter("rx_bytes"),
+                sent_bytes: sum_counter("tx_bytes"),
                 ..Counters::default()
             },
             cores: cores.map(|(_, count)| count),
@@ -160,7 +160,7 @@ impl Kernel {
 }
 
 /// Reads the counters of cgroup v2.
-fn unified(folder: &Path, network: Counters) -> Counters {
+fn read_cgroup_v2(folder: &Path, network: Counters) -> Counters {
     let file = |name: &str| read(&folder.join(name));
     let cpu = file("cpu.stat").and_then(|text| parse::named(&text, "usage_usec"));
     let disks = file("io.stat").map(|text| parse::disks(&text));
@@ -175,7 +175,7 @@ fn unified(folder: &Path, network: Counters) -> Counters {
 }
 
 /// Reads the counters of cgroup v1. `file` reads a file of a controller.
-fn separate(file: impl Fn(&str, &str) -> Option<String>, network: Counters) -> Counters {
+fn read_cgroup_v1(file: impl Fn(&str, &str) -> Option<String>, network: Counters) -> Counters {
     let number = |controller, name| file(controller, name).and_then(|text| parse::number(&text));
     let disks = file("blkio", "blkio.throttle.io_service_bytes_recursive");
     let disks = disks.map(|text| parse::disks(&text));
@@ -194,10 +194,10 @@ fn separate(file: impl Fn(&str, &str) -> Option<String>, network: Counters) -> C
 }
 
 /// Returns memory usage minus the inactive page cache, which the kernel reclaims first.
-fn memory(all: Option<String>, parts: Option<String>, given_back: &str) -> Option<u64> {
+fn memory(all: Option<String>, parts: Option<String>, reclaimable: &str) -> Option<u64> {
     let all = parse::number(&all?)?;
-    let given_back = parts.and_then(|text| parse::named(&text, given_back));
-    Some(all.saturating_sub(given_back.unwrap_or(0)))
+    let reclaimable = parts.and_then(|text| parse::named(&text, reclaimable));
+    Some(all.saturating_sub(reclaimable.unwrap_or(0)))
 }
 
 fn read(path: &Path) -> Option<String> {
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_is_read_in_version_2() {
+    fn container_counters_are_read_from_cgroup_v2() {
         let group = [
             ("proc/42/cgroup", "0::/system.slice/docker-ID.scope\n"),
             (
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_is_read_in_version_1() {
+    fn container_counters_are_read_from_cgroup_v1() {
         let group = [
             (
                 "proc/42/cgroup",
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_is_read_with_the_interfaces_that_lead_out_of_it() {
+    fn host_counters_include_only_uplink_interfaces() {
         let (root, kernel) = kernel(&[
             ("proc/stat", "cpu  100 0 0 900 0 0 0 0\ncpu0 100 0 0 900\n"),
             (
@@ -361,9 +361,9 @@ mod tests {
             ("sys/class/net/eth0/statistics/tx_bytes", "8\n"),
             ("sys/class/net/docker0/statistics/rx_bytes", "1000\n"),
         ]);
-        let ways_out = kernel.ways_out();
-        assert_eq!(ways_out, ["eth0"]);
-        let machine = kernel.machine(&ways_out);
+        let uplinks = kernel.ways_out();
+        assert_eq!(uplinks, ["eth0"]);
+        let machine = kernel.machine(&uplinks);
         let counters = Counters {
             cpu_ns: Some(1_000_000_000),
             memory_bytes: Some(6 * 1024),

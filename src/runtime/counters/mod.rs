@@ -86,14 +86,14 @@ mod tests {
             ..Counters::default()
         };
         let usage = now.usage(&before, Duration::from_secs(5));
-        let wanted = Usage {
+        let expected = Usage {
             cores: Some(0.5),
             memory_bytes: Some(64),
             received_bytes_per_s: Some(1_000),
             connections_per_s: Some(0.2),
             ..Usage::default()
         };
-        assert_eq!(usage, wanted);
+        assert_eq!(usage, expected);
     }
 
     #[test]

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn disks_are_added_in_both_versions() {
+    fn disk_io_is_summed_in_cgroup_v1_and_v2() {
         let two = "8:0 rbytes=4096 wbytes=8192 rios=1 wios=2 dbytes=0 dios=0\n\
                    253:0 rbytes=4 wbytes=0 rios=1 wios=0 dbytes=0 dios=0\n7:0 \n";
         assert_eq!(disks(two), (4_100, 8_192));
@@ -154,7 +154,7 @@ Udp: 7
     }
 
     #[test]
-    fn idle_time_and_what_others_took_is_no_work() {
+    fn cpu_time_excludes_idle_and_steal() {
         let text = "cpu  100 1 10 5000 600 2 3 90 40 0\ncpu0 50 1 5 2500 300 1 1 45 20 0\n\
                     cpu1 50 0 5 2500 300 1 2 45 20 0\nintr 5\nctxt 7\n";
         assert_eq!(cores(text), Some((116, 2)));
@@ -163,7 +163,7 @@ Udp: 7
     }
 
     #[test]
-    fn the_way_out_is_the_default_route() {
+    fn default_route_interfaces_are_found() {
         let text = "Iface\tDestination\tGateway \tFlags\n\
                     eth0\t00000000\t0100000A\t0003\neth1\t0000000A\t00000000\t0001\n";
         assert_eq!(default_routes(text).collect::<Vec<_>>(), ["eth0"]);

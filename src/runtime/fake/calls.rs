@@ -20,7 +20,7 @@ use swarmr_state::objects::task::ContainerStatus;
 use tokio::sync::broadcast;
 
 use super::state::FakeContainer;
-use super::{FakeRuntime, Listened, exited, lock, names_this_host, no_such};
+use super::{FakeListeners, FakeRuntime, exited, lock, names_this_host, no_such};
 use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::counters::kernel::Kernel;
@@ -120,17 +120,17 @@ impl Runtime for FakeRuntime {
         self.pull(SANDBOX_IMAGE, PullPolicy::Missing, None).await
     }
 
-    async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError> {
+    async fn create(&self, desired: &DesiredContainer) -> Result<String, RuntimeError> {
         self.respond().await?;
-        if want.spec.image.contains("hang-create") {
+        if desired.spec.image.contains("hang-create") {
             std::future::pending::<()>().await;
         }
         tokio::time::sleep(self.inner.delays.create).await;
         self.respond().await?;
-        for mount in want.spec.mounts.iter().filter(|it| it.is_named_volume()) {
+        for mount in desired.spec.mounts.iter().filter(|it| it.is_named_volume()) {
             self.inner.volumes.create(&EngineVolume::of_mount(mount))?;
         }
-        self.change(|state| state.create(want))
+        self.change(|state| state.create(desired))
     }
 
     async fn start(&self, container: &str) -> Result<(), RuntimeError> {
@@ -144,12 +144,12 @@ impl Runtime for FakeRuntime {
         tokio::time::sleep(self.inner.delays.start).await;
         self.respond().await?;
         let (id, task, runs) = self.change(|state| state.start(container))?;
-        self.note("start", &found, &[]);
+        self.record_call("start", &found, &[]);
         self.emit(&id, task, EventKind::Started);
         if !runs {
             self.emit(&id, task, EventKind::Exited);
         } else if image.contains("fleeting") {
-            tokio::spawn(self.clone().end_soon(id, task));
+            tokio::spawn(self.clone().exit_after_delay(id, task));
         }
         Ok(())
     }
@@ -166,7 +166,7 @@ impl Runtime for FakeRuntime {
         if found.image.contains("hang-stop") {
             std::future::pending::<()>().await;
         }
-        self.note("stop", &found, &[]);
+        self.record_call("stop", &found, &[]);
         self.emit(&found.id, found.task(), EventKind::Signalled);
         let stubborn = found.image.contains("stubborn");
         if stubborn {
@@ -241,13 +241,13 @@ impl Runtime for FakeRuntime {
         }
         let listened = lock(&self.inner.listened).clone();
         match listened {
-            Listened::Everything => Some(both(among.iter().copied().collect())),
-            Listened::Ports(ports) => Some(both(ports)),
-            Listened::OverIpv4(ports) => Some(ListenedPorts {
+            FakeListeners::Everything => Some(both(among.iter().copied().collect())),
+            FakeListeners::Ports(ports) => Some(both(ports)),
+            FakeListeners::OverIpv4(ports) => Some(ListenedPorts {
                 all: ports,
                 ..ListenedPorts::default()
             }),
-            Listened::TooLate(task) => {
+            FakeListeners::TooLate(task) => {
                 // A real engine learns of an exit after a delay.
                 let engine = self.clone();
                 tokio::spawn(async move {
@@ -336,9 +336,9 @@ impl Runtime for FakeRuntime {
         Ok(news.boxed())
     }
 
-    async fn ensure_network(&self, want: &DesiredEngineNetwork) -> Result<(), RuntimeError> {
+    async fn ensure_network(&self, desired: &DesiredEngineNetwork) -> Result<(), RuntimeError> {
         self.respond().await?;
-        self.change(|state| state.ensure_network(want))
+        self.change(|state| state.ensure_network(desired))
     }
 
     async fn remove_network(&self, name: &str) -> Result<(), RuntimeError> {

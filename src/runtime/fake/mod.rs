@@ -69,7 +69,7 @@ use state::{FakeContainer, FakeState};
 use volumes::FakeVolumes;
 
 /// How long a `fleeting` container runs.
-const FLEETING: Duration = Duration::from_secs(3);
+const FLEETING_RUN_TIME: Duration = Duration::from_secs(3);
 /// Capacity of the event channel. A watcher that falls further behind is disconnected and must
 /// resync.
 const EVENTS: usize = 1024;
@@ -92,7 +92,7 @@ struct Inner {
     is_marked_down: AtomicBool,
     volumes: FakeVolumes,
     delays: Delays,
-    listened: Mutex<Listened>,
+    listened: Mutex<FakeListeners>,
     history: Mutex<VecDeque<String>>,
     /// The time from which containers' resource counters accumulate.
     since: Instant,
@@ -100,7 +100,7 @@ struct Inner {
 
 /// The ports that containers appear to listen on.
 #[derive(Debug, Clone, Default)]
-enum Listened {
+enum FakeListeners {
     #[default]
     Everything,
     Ports(BTreeSet<u16>),
@@ -208,17 +208,17 @@ impl FakeRuntime {
 
     /// Sets the ports that all containers listen on. By default they listen on every port.
     pub fn listen(&self, ports: impl IntoIterator<Item = u16>) {
-        *lock(&self.inner.listened) = Listened::Ports(ports.into_iter().collect());
+        *lock(&self.inner.listened) = FakeListeners::Ports(ports.into_iter().collect());
     }
 
     /// Like `listen`, but over IPv4 only.
     pub fn listen_over_ipv4(&self, ports: impl IntoIterator<Item = u16>) {
-        *lock(&self.inner.listened) = Listened::OverIpv4(ports.into_iter().collect());
+        *lock(&self.inner.listened) = FakeListeners::OverIpv4(ports.into_iter().collect());
     }
 
     /// Makes a task's container exit just before its listening ports are checked.
     pub fn end_before_listening(&self, task: TaskId) {
-        *lock(&self.inner.listened) = Listened::TooLate(task);
+        *lock(&self.inner.listened) = FakeListeners::TooLate(task);
     }
 
     /// Removes a task's container without the agent's involvement, as a user might.
@@ -282,8 +282,8 @@ impl FakeRuntime {
         }
     }
 
-    async fn end_soon(self, container: String, task: Option<TaskId>) {
-        tokio::time::sleep(FLEETING).await;
+    async fn exit_after_delay(self, container: String, task: Option<TaskId>) {
+        tokio::time::sleep(FLEETING_RUN_TIME).await;
         let ended = self.change(|state| {
             let found = state.containers.get_mut(&container);
             let running = found.filter(|it| it.is_running());
@@ -321,10 +321,10 @@ impl FakeRuntime {
                 _ => {}
             }
         }
-        self.check_up()
+        self.check_available()
     }
 
-    fn check_up(&self) -> Result<(), RuntimeError> {
+    fn check_available(&self) -> Result<(), RuntimeError> {
         match &*lock(&self.inner.events) {
             Some(_) => Ok(()),
             None => Err(RuntimeError::Unavailable("connection refused".to_owned())),

@@ -40,7 +40,7 @@ impl FakeRuntime {
         lock(&self.inner.history).iter().cloned().collect()
     }
 
-    pub(super) fn note(&self, call: &str, container: &FakeContainer, arguments: &[String]) {
+    pub(super) fn record_call(&self, call: &str, container: &FakeContainer, arguments: &[String]) {
         let mut words = vec![call, container.name_in_task()];
         words.extend(arguments.iter().map(String::as_str));
         let mut history = lock(&self.inner.history);
@@ -55,14 +55,14 @@ impl FakeRuntime {
         container: &str,
         exec: &Exec,
     ) -> Result<ExecOutcome, RuntimeError> {
-        self.check_up()?;
+        self.check_available()?;
         let found = lock(&self.inner.state).find(container).cloned();
         let found = found.ok_or_else(|| no_such(container))?;
         if !found.is_running() || found.paused {
             let why = format!("container {container} is not running, or is paused");
             return Err(RuntimeError::Refused(why));
         }
-        self.note("exec", &found, &exec.command);
+        self.record_call("exec", &found, &exec.command);
         let (program, arguments) = match exec.command.split_first() {
             Some((program, arguments)) => (program.rsplit('/').next(), arguments),
             None => (None, &[][..]),

@@ -188,46 +188,46 @@ impl FakeState {
         !must_be_pulled || self.pulled.contains(image)
     }
 
-    pub(super) fn create(&mut self, want: &DesiredContainer) -> Result<String, RuntimeError> {
-        let image = &want.spec.image;
+    pub(super) fn create(&mut self, desired: &DesiredContainer) -> Result<String, RuntimeError> {
+        let image = &desired.spec.image;
         if !self.has_image(image) {
             return Err(RuntimeError::NoSuchImage(format!("No such image: {image}")));
         }
-        if self.find(&want.name).is_some() {
+        if self.find(&desired.name).is_some() {
             return Err(RuntimeError::NameInUse(format!(
                 "the container name {:?} is already in use",
-                want.name
+                desired.name
             )));
         }
-        let addresses = self.addresses(want)?;
-        let joins = joined_container(want)?;
+        let addresses = self.addresses(desired)?;
+        let joins = joined_container(desired)?;
         self.created += 1;
         let id = format!("{:064x}", self.created);
-        let has_healthcheck = want
+        let has_healthcheck = desired
             .spec
             .healthcheck
             .as_ref()
             .is_some_and(|check| check.test.first().is_some_and(|kind| kind != "NONE"));
-        let named = want.spec.mounts.iter().filter(|it| it.is_named_volume());
+        let named = desired.spec.mounts.iter().filter(|it| it.is_named_volume());
         self.containers.insert(
             id.clone(),
             FakeContainer {
                 id: id.clone(),
-                name: want.name.clone(),
+                name: desired.name.clone(),
                 image: image.clone(),
-                labels: want.labels.clone(),
+                labels: desired.labels.clone(),
                 phase: Phase::Created,
                 pid: 0,
                 addresses,
                 has_healthcheck,
-                completes: want.completes,
+                completes: desired.completes,
                 paused: false,
                 volumes: named.map(|mount| mount.source.clone()).collect(),
                 exit: ExitRecord::default(),
                 started_at: Timestamp::default(),
                 joins,
                 responds: None,
-                spec: Some(Arc::new(want.spec.clone())),
+                spec: Some(Arc::new(desired.spec.clone())),
             },
         );
         Ok(id)
@@ -235,9 +235,9 @@ impl FakeState {
 
     fn addresses(
         &self,
-        want: &DesiredContainer,
+        desired: &DesiredContainer,
     ) -> Result<BTreeMap<String, Ipv4Addr>, RuntimeError> {
-        let Networking::Overlays(networks) = &want.networking else {
+        let Networking::Overlays(networks) = &desired.networking else {
             return Ok(BTreeMap::new());
         };
         networks
@@ -308,31 +308,31 @@ impl FakeState {
 
     pub(super) fn ensure_network(
         &mut self,
-        want: &DesiredEngineNetwork,
+        desired: &DesiredEngineNetwork,
     ) -> Result<(), RuntimeError> {
-        if let Some(known) = self.networks.get(&want.name) {
-            if known.gateway == want.gateway && known.subnet == want.subnet {
+        if let Some(known) = self.networks.get(&desired.name) {
+            if known.gateway == desired.gateway && known.subnet == desired.subnet {
                 return Ok(());
             }
-            self.remove_network(&want.name)?;
+            self.remove_network(&desired.name)?;
         }
         let others = self.networks.values().map(|network| network.subnet);
         let taken = others
             .chain(self.foreign_subnets.iter().copied())
-            .find(|other| other.overlaps(&want.subnet));
+            .find(|other| other.overlaps(&desired.subnet));
         if let Some(taken) = taken {
             return Err(RuntimeError::NetworkConflict(format!(
                 "cannot create network {} on this node: subnet {} overlaps {taken}",
-                want.name, want.subnet
+                desired.name, desired.subnet
             )));
         }
         self.networks.insert(
-            want.name.clone(),
+            desired.name.clone(),
             FakeNetwork {
-                cluster: want.cluster,
-                network: want.network,
-                subnet: want.subnet,
-                gateway: want.gateway,
+                cluster: desired.cluster,
+                network: desired.network,
+                subnet: desired.subnet,
+                gateway: desired.gateway,
             },
         );
         Ok(())
@@ -355,15 +355,15 @@ impl FakeState {
 
 /// Returns the container whose network namespace `want` joins, and refuses the settings that
 /// conflict with that.
-fn joined_container(want: &DesiredContainer) -> Result<Option<String>, RuntimeError> {
-    let Networking::Container(owner) = &want.networking else {
+fn joined_container(desired: &DesiredContainer) -> Result<Option<String>, RuntimeError> {
+    let Networking::Container(owner) = &desired.networking else {
         return Ok(None);
     };
-    let has_own_settings = !want.spec.hostname.is_empty()
-        || !want.domain_name.is_empty()
-        || !want.spec.hosts.is_empty()
-        || !want.name_servers.is_empty()
-        || !want.host_ports.is_empty();
+    let has_own_settings = !desired.spec.hostname.is_empty()
+        || !desired.domain_name.is_empty()
+        || !desired.spec.hosts.is_empty()
+        || !desired.name_servers.is_empty()
+        || !desired.host_ports.is_empty();
     if has_own_settings {
         Err(RuntimeError::Refused(
             "conflicting options: network settings and the container network mode".to_owned(),

@@ -231,7 +231,7 @@ pub fn is_set_based(text: &str) -> bool {
 
 fn parse_set_based(text: &str) -> Result<Constraint, ParseConstraintError> {
     let got = || text.to_owned();
-    let wrong = |allowed| ParseConstraintError::Operand {
+    let invalid = |allowed| ParseConstraintError::Operand {
         got: got(),
         allowed,
     };
@@ -241,7 +241,7 @@ fn parse_set_based(text: &str) -> Result<Constraint, ParseConstraintError> {
     let rest = rest.trim_start();
     let number = |digits: &str| {
         let number = digits.trim().parse();
-        number.map_err(|_| wrong("a whole number after > or <, such as node.labels.cores>8"))
+        number.map_err(|_| invalid("a whole number after > or <, such as node.labels.cores>8"))
     };
     let (word, list) = rest.split_at(rest.find('(').unwrap_or(rest.len()));
     let operator = match word.trim_end() {
@@ -264,20 +264,20 @@ fn parse_set_based(text: &str) -> Result<Constraint, ParseConstraintError> {
     let mut values = Vec::new();
     if matches!(operator, Operator::In | Operator::NotIn) {
         let list = list.strip_prefix('(').and_then(|it| it.strip_suffix(')'));
-        let list =
-            list.ok_or_else(|| wrong("values in parentheses, such as node.labels.zone in (a,b)"))?;
+        let list = list
+            .ok_or_else(|| invalid("values in parentheses, such as node.labels.zone in (a,b)"))?;
         for value in list.split(',').map(str::trim) {
             if value.is_empty() || !value.chars().all(is_value_character) {
                 let value = value.to_owned();
                 return Err(ParseConstraintError::Value { got: got(), value });
             }
             if key == Key::Ip && parse_range(value).is_none() {
-                return Err(wrong("IP addresses or CIDR ranges"));
+                return Err(invalid("IP addresses or CIDR ranges"));
             }
             values.push(value.to_owned());
         }
     } else if !matches!(key, Key::NodeLabel(_) | Key::EngineLabel(_)) {
-        return Err(wrong(
+        return Err(invalid(
             "node.labels.NAME or engine.labels.NAME before exists, notexists, > and <",
         ));
     }

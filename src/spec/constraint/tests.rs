@@ -93,7 +93,7 @@ fn invalid_constraint_is_rejected_with_the_allowed_forms() {
 }
 
 #[test]
-fn a_constraint_reads_back_as_it_is_written() {
+fn constraint_round_trips() {
     for text in ["node.labels.zone==a", "node.ip!=10.0.0.0/8"] {
         assert_eq!(text.parse::<Constraint>().unwrap().to_string(), text);
     }
@@ -130,7 +130,7 @@ fn sets_existence_and_numbers_are_compared() {
         assert_eq!(holds(text), expected, "{text}");
         assert_eq!(text.parse::<Constraint>().unwrap().to_string(), text);
     }
-    for wrong in [
+    for invalid in [
         "node.labels.a in ()",
         "node.labels.a in b",
         "node.labels.a>=1",
@@ -138,7 +138,7 @@ fn sets_existence_and_numbers_are_compared() {
         "node.ip notin (x)",
         "node.labels.a",
     ] {
-        assert!(wrong.parse::<Constraint>().is_err(), "{wrong}");
+        assert!(invalid.parse::<Constraint>().is_err(), "{invalid}");
     }
     // With one of Docker's operators, the words of the other forms are part of the value.
     assert!(holds("node.labels.zone!=a in (a)") && !holds("node.labels.zone==a exists"));

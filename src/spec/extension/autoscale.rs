@@ -132,7 +132,7 @@ impl Autoscale {
     /// Returns the bounds that apply at time `at`.
     pub fn bounds(&self, at: Timestamp) -> Bounds {
         const YEAR: Nanos = Nanos::from_secs(366 * 24 * 3600);
-        let mut min = (Timestamp(0), self.usual().min);
+        let mut min = (Timestamp(0), self.base_bounds().min);
         let mut max = (Timestamp(0), self.max);
         for schedule in &self.schedules {
             let clock = Clock::new(&schedule.cron, &schedule.time_zone);
@@ -154,16 +154,16 @@ impl Autoscale {
 
     /// Returns the lowest minimum and the highest maximum over all schedules.
     pub fn widest(&self) -> Bounds {
-        let usual = self.usual();
+        let base_bounds = self.base_bounds();
         let schedules = || self.schedules.iter();
         Bounds {
             min: schedules()
                 .filter_map(|it| it.min)
-                .fold(usual.min, u64::min),
+                .fold(base_bounds.min, u64::min),
             max: schedules()
                 .flat_map(|it| [it.min, it.max])
                 .flatten()
-                .fold(usual.max, u64::max),
+                .fold(base_bounds.max, u64::max),
         }
     }
 
@@ -172,7 +172,7 @@ impl Autoscale {
         self.widest().min == 0
     }
 
-    fn usual(&self) -> Bounds {
+    fn base_bounds(&self) -> Bounds {
         Bounds {
             min: self.min.unwrap_or(1),
             max: self.max,

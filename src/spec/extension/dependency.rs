@@ -50,7 +50,7 @@ impl FromStr for Dependency {
 
     /// Parses `db`, `db:healthy` or `migrate:completed,update`.
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let wrong = || {
+        let invalid = || {
             ParseError::new(
                 "dependency",
                 text,
@@ -60,17 +60,17 @@ impl FromStr for Dependency {
         let (rest, on_update) = match text.split_once(',') {
             None => (text, false),
             Some((rest, "update")) => (rest, true),
-            Some(_) => return Err(wrong()),
+            Some(_) => return Err(invalid()),
         };
         let (service, condition) = match rest.split_once(':') {
             None | Some((_, "started")) => (rest, Condition::Started),
             Some((_, "healthy")) => (rest, Condition::Healthy),
             Some((_, "completed")) => (rest, Condition::Completed),
-            Some(_) => return Err(wrong()),
+            Some(_) => return Err(invalid()),
         };
         let service = service.split(':').next().unwrap_or_default();
         if service.is_empty() {
-            return Err(wrong());
+            return Err(invalid());
         }
         Ok(Self {
             service: service.to_owned(),
@@ -85,24 +85,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dependency_is_a_name_a_condition_and_when() {
+    fn dependency_syntax_is_parsed() {
         let read = |text: &str| text.parse::<Dependency>();
-        let wanted = |service: &str, condition, on_update| {
+        let expected = |service: &str, condition, on_update| {
             Ok(Dependency {
                 service: service.to_owned(),
                 condition,
                 on_update,
             })
         };
-        assert_eq!(read("db"), wanted("db", Condition::Started, false));
-        assert_eq!(read("db:healthy"), wanted("db", Condition::Healthy, false));
+        assert_eq!(read("db"), expected("db", Condition::Started, false));
+        assert_eq!(
+            read("db:healthy"),
+            expected("db", Condition::Healthy, false)
+        );
         assert_eq!(
             read("job:completed,update"),
-            wanted("job", Condition::Completed, true)
+            expected("job", Condition::Completed, true)
         );
-        assert_eq!(read("db,update"), wanted("db", Condition::Started, true));
-        for wrong in ["", ":healthy", "db:well", "db,always", "db:"] {
-            assert_eq!(read(wrong).unwrap_err().what, "dependency", "{wrong}");
+        assert_eq!(read("db,update"), expected("db", Condition::Started, true));
+        for invalid in ["", ":healthy", "db:well", "db,always", "db:"] {
+            assert_eq!(read(invalid).unwrap_err().what, "dependency", "{invalid}");
         }
     }
 }

@@ -70,19 +70,19 @@ impl FromStr for InitContainer {
 
     /// Parses a name, an image and the command's arguments, as in `migrate=app:2,rake,db:migrate`.
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let wrong = || {
+        let invalid = || {
             ParseError::new(
                 "init container",
                 text,
                 "NAME=IMAGE[,ARGUMENT…], such as migrate=app:2,rake,db:migrate",
             )
         };
-        let (name, rest) = text.split_once('=').ok_or_else(wrong)?;
+        let (name, rest) = text.split_once('=').ok_or_else(invalid)?;
         let mut words = rest.split(',').map(str::to_owned);
         let image = words.next().filter(|image| !image.is_empty());
-        let image = image.ok_or_else(wrong)?;
+        let image = image.ok_or_else(invalid)?;
         if name.is_empty() {
-            return Err(wrong());
+            return Err(invalid());
         }
         Ok(Self {
             name: name.to_owned(),
@@ -98,23 +98,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_init_container_is_a_name_an_image_and_words() {
+    fn init_container_syntax_is_parsed() {
         let init: InitContainer = "migrate=app:2,rake,db:migrate".parse().unwrap();
         assert_eq!(init.name, "migrate");
         assert_eq!(init.image, "app:2");
         assert_eq!(init.args, ["rake", "db:migrate"]);
         assert_eq!(init.to_string(), "migrate=app:2,rake,db:migrate");
-        for wrong in ["", "migrate", "=app:2", "migrate=", "migrate=,x"] {
+        for invalid in ["", "migrate", "=app:2", "migrate=", "migrate=,x"] {
             assert_eq!(
-                wrong.parse::<InitContainer>().unwrap_err().what,
+                invalid.parse::<InitContainer>().unwrap_err().what,
                 "init container",
-                "{wrong}"
+                "{invalid}"
             );
         }
     }
 
     #[test]
-    fn it_shares_what_the_task_has_and_runs_its_own() {
+    fn init_container_inherits_task_settings_but_not_the_command() {
         let task = ContainerSpec {
             image: "app:2".to_owned(),
             args: vec!["serve".to_owned()],
@@ -125,13 +125,13 @@ mod tests {
         };
         let mut init: InitContainer = "one=tools:1,check".parse().unwrap();
         init.env.push("B=2".to_owned());
-        let made = init.container(&task);
+        let built = init.container(&task);
         assert_eq!(
-            (made.image.as_str(), made.user.as_str()),
+            (built.image.as_str(), built.user.as_str()),
             ("tools:1", "app")
         );
-        assert_eq!(made.args, ["check"]);
-        assert_eq!(made.env, ["A=1", "B=2"]);
-        assert_eq!(made.healthcheck, None);
+        assert_eq!(built.args, ["check"]);
+        assert_eq!(built.env, ["A=1", "B=2"]);
+        assert_eq!(built.healthcheck, None);
     }
 }

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_a_duration_or_never_in_every_format() {
+    fn replace_after_round_trips_in_every_format() {
         for (text, json) in [("never", "\"never\""), ("30s", "30000000000")] {
             let value: ReplaceAfter = text.parse().unwrap();
             assert_eq!(value.to_string(), text);

@@ -39,14 +39,14 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    const LONGEST: Nanos = Nanos::from_secs(5 * 60);
+    const DEFAULT_MAX_DELAY: Nanos = Nanos::from_secs(5 * 60);
     const RESET: Nanos = Nanos::from_secs(10 * 60);
     /// The delay from which the backoff grows if the initial delay is zero. Without it, a task that
     /// cannot start would be restarted in a busy loop.
     const SEED: Nanos = Nanos::from_secs(1);
     /// Maximum delay after a node rejects a task. It is short because a rejected task costs the
     /// node little, and the cause is usually fixed outside the cluster.
-    const LONGEST_AFTER_REJECTION: Nanos = Nanos::from_secs(30);
+    const MAX_DELAY_AFTER_REJECTION: Nanos = Nanos::from_secs(30);
 
     /// Combines a restart policy with its backoff settings.
     ///
@@ -61,7 +61,7 @@ impl Backoff {
         Self {
             first,
             factor: factor.unwrap_or(if grows { 2.0 } else { 1.0 }).max(1.0),
-            longest: longest.unwrap_or(Self::LONGEST).max(first),
+            longest: longest.unwrap_or(Self::DEFAULT_MAX_DELAY).max(first),
             reset: extension.and_then(|it| it.reset).unwrap_or(Self::RESET),
         }
     }
@@ -98,7 +98,7 @@ impl Backoff {
     /// Returns the restart delay after a node rejected a task, where `streak` is the number of
     /// consecutive rejections before this one.
     pub fn delay_after_rejection(&self, streak: u64) -> Nanos {
-        let longest = Self::LONGEST_AFTER_REJECTION.max(self.first);
+        let longest = Self::MAX_DELAY_AFTER_REJECTION.max(self.first);
         self.delay_after_failed_start(streak).min(longest)
     }
 
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delay_of_nothing_grows_too() {
+    fn zero_delay_still_backs_off() {
         let policy = RestartPolicy {
             delay: Some(Nanos::ZERO),
             ..RestartPolicy::default()
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_delay_beyond_the_cap_stays_what_it_is() {
+    fn initial_delay_above_the_cap_is_kept() {
         let policy = RestartPolicy {
             delay: Some(Nanos::from_secs(400)),
             ..RestartPolicy::default()

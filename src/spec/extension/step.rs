@@ -101,7 +101,7 @@ impl FromStr for Step {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let wrong = || {
+        let invalid = || {
             ParseError::new(
                 "step",
                 text,
@@ -110,7 +110,7 @@ impl FromStr for Step {
             )
         };
         let (size, delay) = match text.split_once(':') {
-            Some((size, delay)) => (size, Some(parse::duration(delay).map_err(|_| wrong())?)),
+            Some((size, delay)) => (size, Some(parse::duration(delay).map_err(|_| invalid())?)),
             None => (text, None),
         };
         let number = |digits: &str| digits.parse::<u64>().ok().filter(|count| *count > 0);
@@ -120,7 +120,7 @@ impl FromStr for Step {
                 .map(StepSize::Percent),
             None => number(size).map(StepSize::Slots),
         };
-        let size = size.ok_or_else(wrong)?;
+        let size = size.ok_or_else(invalid)?;
         Ok(Self { size, delay })
     }
 }
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_are_read_and_written_alike() {
+    fn steps_round_trip() {
         for text in ["10%", "3", "100%", "10%:5m", "7:1h30m", "1:0s"] {
             let step: Step = text.parse().unwrap();
             assert_eq!(step.to_string(), text);

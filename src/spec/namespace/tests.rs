@@ -54,8 +54,8 @@ fn a_quota_is_changed_term_by_term() {
     let mut quota: Quota = "cpu=1.5,memory=4g,tasks=10,ports=0".parse().unwrap();
     assert_eq!(quota.limit(QuotaResource::Cpu), Some(1_500_000_000));
     quota.set("tasks=none,limit-cpu=10").unwrap();
-    for wrong in ["cpu=2,gpu=1", "cpu", "tasks=-1"] {
-        assert!(quota.set(wrong).is_err(), "{wrong}");
+    for invalid in ["cpu=2,gpu=1", "cpu", "tasks=-1"] {
+        assert!(quota.set(invalid).is_err(), "{invalid}");
     }
     assert_eq!(quota.to_string(), "cpu=1.5,memory=4g,limit-cpu=10,ports=0");
 }

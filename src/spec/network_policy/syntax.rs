@@ -33,7 +33,7 @@ impl FromStr for PolicyRule {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let wrong = |allowed| ParseError::new("policy rule", text, allowed);
+        let invalid = |allowed| ParseError::new("policy rule", text, allowed);
         let mut rule = Self::default();
         let mut peer = PolicyPeer::default();
         if text.trim() == "all" {
@@ -57,16 +57,16 @@ impl FromStr for PolicyRule {
                 ("except", Some(cidr)) => peer.except.push(range(cidr)?),
                 ("nodes", None) => peer.nodes = true,
                 ("port", Some(port)) => rule.ports.push(port.parse()?),
-                _ => return Err(wrong(SYNTAX)),
+                _ => return Err(invalid(SYNTAX)),
             }
         }
         if peer.kind_count() > 1 {
-            return Err(wrong(
+            return Err(invalid(
                 "one kind of peer: tasks and namespaces, cidr, or nodes; write a rule for each",
             ));
         }
         if peer.cidr.is_none() && !peer.except.is_empty() {
-            return Err(wrong("except only together with cidr"));
+            return Err(invalid("except only together with cidr"));
         }
         rule.peers
             .extend(Some(peer).filter(|peer| !is_default(peer)));

@@ -7,7 +7,7 @@ use crate::topology::Topology;
 /// Parses `LABEL=VALUE[,LABEL=VALUE…][,topology=KEY][,required|preferred]`. Labels may also be
 /// written as `service.labels.LABEL==VALUE`. The topology defaults to `node.hostname`.
 pub fn affinity(text: &str) -> Result<AffinityRule, ParseError> {
-    let wrong = || {
+    let invalid = || {
         let allowed = format!(
             "LABEL=VALUE[,LABEL=VALUE][,topology=KEY][,required|preferred] with a key of {}",
             Topology::ALLOWED
@@ -22,9 +22,9 @@ pub fn affinity(text: &str) -> Result<AffinityRule, ParseError> {
         match piece.split_once('=') {
             None if piece == "required" => rule.strength = Strength::Required,
             None if piece == "preferred" => rule.strength = Strength::Preferred,
-            None => return Err(wrong()),
+            None => return Err(invalid()),
             Some(("topology", key)) => {
-                Topology::parse(key).ok_or_else(wrong)?;
+                Topology::parse(key).ok_or_else(invalid)?;
                 key.clone_into(&mut rule.topology);
             }
             Some((label, value)) => {
@@ -32,14 +32,14 @@ pub fn affinity(text: &str) -> Result<AffinityRule, ParseError> {
                 let label = label.trim();
                 let label = label.strip_prefix("service.labels.").unwrap_or(label);
                 if label.is_empty() || value.is_empty() || label.ends_with('!') {
-                    return Err(wrong());
+                    return Err(invalid());
                 }
                 rule.labels.insert(label.to_owned(), value.to_owned());
             }
         }
     }
     if rule.labels.is_empty() {
-        return Err(wrong());
+        return Err(invalid());
     }
     Ok(rule)
 }
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn invalid_rules_are_rejected() {
-        for wrong in [
+        for invalid in [
             "",
             "app",
             "app=",
@@ -74,8 +74,8 @@ mod tests {
             "app=db,topology=zone",
             "app=db,maybe",
         ] {
-            let error = affinity(wrong).unwrap_err().to_string();
-            assert!(error.contains("topology=KEY"), "{wrong}: {error}");
+            let error = affinity(invalid).unwrap_err().to_string();
+            assert!(error.contains("topology=KEY"), "{invalid}: {error}");
         }
     }
 }

@@ -21,7 +21,7 @@ pub fn autoscale(text: &str, previous: Option<Autoscale>) -> Result<Option<Autos
     let mut autoscale = previous.unwrap_or_default();
     for field in fields(text)? {
         let setting = field.split_once('=');
-        let (key, value) = setting.ok_or_else(|| wrong(&field, "off, or KEY=VALUE,…"))?;
+        let (key, value) = setting.ok_or_else(|| parse_error(&field, "off, or KEY=VALUE,…"))?;
         let key = key.trim();
         let value = value.trim();
         let is_off = value == "off";
@@ -36,7 +36,7 @@ pub fn autoscale(text: &str, previous: Option<Autoscale>) -> Result<Option<Autos
             "metric" if is_off => autoscale.metrics.clear(),
             "metric" => set_metric(&mut autoscale.metrics, metric(value)?),
             _ => {
-                return Err(wrong(
+                return Err(parse_error(
                     &field,
                     "the keys min, max, cpu, memory, requests, metric, metrics and scale-down-after",
                 ));
@@ -57,19 +57,19 @@ pub fn autoscale_schedule(text: &str) -> Result<ScheduledBounds, ParseError> {
             Some(("min", value)) => schedule.min = Some(count(value)?),
             Some(("max", value)) => schedule.max = Some(count(value)?),
             Some(("zone", value)) => value.clone_into(&mut schedule.time_zone),
-            Some(_) => return Err(wrong(word, "the keys min, max and zone")),
+            Some(_) => return Err(parse_error(word, "the keys min, max and zone")),
         }
     }
     schedule.cron = cron.join(" ");
     let clock = Clock::new(&schedule.cron, &schedule.time_zone);
     clock.map_err(|error| {
-        wrong(
+        parse_error(
             text,
             &format!("a schedule such as \"0 8 * * mon-fri min=10\": {error}"),
         )
     })?;
     if schedule.min.or(schedule.max).is_none() {
-        return Err(wrong(
+        return Err(parse_error(
             text,
             "min=COUNT, max=COUNT or both after the cron expression",
         ));
@@ -104,7 +104,7 @@ impl ServiceSpec {
     }
 }
 
-fn wrong(got: &str, allowed: &str) -> ParseError {
+fn parse_error(got: &str, allowed: &str) -> ParseError {
     ParseError::new("autoscale setting", got, allowed)
 }
 
@@ -120,12 +120,12 @@ fn unless_off<T>(
 
 fn percent(text: &str) -> Result<u64, ParseError> {
     let number = text.strip_suffix('%').unwrap_or(text).parse();
-    number.map_err(|_| wrong(text, "an integer percentage, such as 60%"))
+    number.map_err(|_| parse_error(text, "an integer percentage, such as 60%"))
 }
 
 fn requests_per_s(text: &str) -> Result<f64, ParseError> {
     number(text.strip_suffix("/s").unwrap_or(text)).ok_or_else(|| {
-        wrong(
+        parse_error(
             text,
             "new connections per second for each task, such as 100/s",
         )
@@ -140,7 +140,7 @@ fn metric(text: &str) -> Result<MetricTarget, ParseError> {
             target: number(target)?,
         })
     });
-    metric.ok_or_else(|| wrong(text, "NAME:TARGET for each task, such as queue:30"))
+    metric.ok_or_else(|| parse_error(text, "NAME:TARGET for each task, such as queue:30"))
 }
 
 fn set_metric(metrics: &mut Vec<MetricTarget>, metric: MetricTarget) {
@@ -160,7 +160,7 @@ fn endpoint(text: &str) -> Result<MetricsEndpoint, ParseError> {
             path: path.to_owned(),
         })
     });
-    endpoint.ok_or_else(|| wrong(text, ":PORT/PATH in the container, such as :9090/metrics"))
+    endpoint.ok_or_else(|| parse_error(text, ":PORT/PATH in the container, such as :9090/metrics"))
 }
 
 fn number(text: &str) -> Option<f64> {
@@ -172,12 +172,12 @@ fn number(text: &str) -> Option<f64> {
 mod tests {
     use super::*;
 
-    const WHOLE: &str = "min=2,max=20,cpu=60%,memory=70%,requests=100/s,metric=queue:30,\
+    const ALL_SETTINGS: &str = "min=2,max=20,cpu=60%,memory=70%,requests=100/s,metric=queue:30,\
                          metrics=:9090/metrics,scale-down-after=5m";
 
     #[test]
     fn given_settings_replace_existing_ones() {
-        let whole = autoscale(WHOLE, None).unwrap().unwrap();
+        let whole = autoscale(ALL_SETTINGS, None).unwrap().unwrap();
         assert_eq!((whole.min, whole.max), (Some(2), 20));
         assert_eq!(
             (whole.cpu_percent, whole.memory_percent),
@@ -189,7 +189,7 @@ mod tests {
         assert_eq!((endpoint.port, endpoint.path()), (9090, "/metrics"));
         assert_eq!(whole.scale_down_after().to_string(), "5m");
         let changed = autoscale("max=30,cpu=off,metric=queue:5", Some(whole.clone()));
-        let wanted = Autoscale {
+        let expected = Autoscale {
             max: 30,
             cpu_percent: None,
             metrics: vec![MetricTarget {
@@ -198,7 +198,7 @@ mod tests {
             }],
             ..whole.clone()
         };
-        assert_eq!(changed, Ok(Some(wanted)));
+        assert_eq!(changed, Ok(Some(expected)));
         assert_eq!(autoscale("off", Some(whole)), Ok(None));
     }
 
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schedule_is_cron_and_what_holds_from_then_on() {
+    fn schedule_is_parsed_as_cron_and_bounds() {
         let schedule = autoscale_schedule("0 8 * * mon-fri min=10 zone=Europe/Rome").unwrap();
         assert_eq!(schedule.cron, "0 8 * * mon-fri");
         assert_eq!((schedule.min, schedule.max), (Some(10), None));
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_count_when_they_change() {
+    fn autoscale_labels_apply_only_when_changed() {
         let labels = |text: &str| Labels::from([(LABEL.to_owned(), text.to_owned())]);
         let mut spec = ServiceSpec {
             labels: labels("max=5,cpu=60%"),

@@ -5,7 +5,7 @@ use crate::device::{DeviceKind, DeviceMapping, DeviceRequest};
 
 /// Parses `PATH[:TARGET[:PERMISSIONS]]`, as `docker run` does.
 pub fn device(text: &str) -> Result<DeviceMapping, ParseError> {
-    let wrong = || {
+    let invalid = || {
         let allowed = "/dev/NAME[:TARGET][:PERMISSIONS] with permissions of r, w and m";
         ParseError::new("device", text, allowed)
     };
@@ -15,10 +15,10 @@ pub fn device(text: &str) -> Result<DeviceMapping, ParseError> {
         [path, permissions] if is_permissions(permissions) => (*path, *path, *permissions),
         [path, target] => (*path, *target, "rwm"),
         [path, target, permissions] => (*path, *target, *permissions),
-        _ => return Err(wrong()),
+        _ => return Err(invalid()),
     };
     if !path.starts_with('/') || !target.starts_with('/') || !is_permissions(permissions) {
-        return Err(wrong());
+        return Err(invalid());
     }
     Ok(DeviceMapping {
         path_on_host: path.to_owned(),
@@ -32,15 +32,15 @@ pub fn is_permissions(text: &str) -> bool {
     let mut left = vec!['r', 'w', 'm'];
     !text.is_empty()
         && text.chars().all(|char| {
-            let place = left.iter().position(|other| *other == char);
-            place.map(|place| left.remove(place)).is_some()
+            let position = left.iter().position(|other| *other == char);
+            position.map(|position| left.remove(position)).is_some()
         })
 }
 
 /// Parses `N`, `all`, `device=ID[,ID]` or `count=N,driver=D,"capabilities=gpu,utility"`, as `docker
 /// run` does.
 pub fn gpus(text: &str) -> Result<DeviceRequest, ParseError> {
-    let wrong = || {
+    let invalid = || {
         let allowed =
             "a number, all, device=ID[,ID] or count=N|all[,driver=NAME][,capabilities=NAME]";
         ParseError::new("GPU request", text, allowed)
@@ -59,33 +59,33 @@ pub fn gpus(text: &str) -> Result<DeviceRequest, ParseError> {
     for piece in pieces {
         let (key, value) = piece.split_once('=').unwrap_or((last, piece));
         if value.is_empty() {
-            return Err(wrong());
+            return Err(invalid());
         }
         match key {
-            "count" => request.count = count(value).ok_or_else(wrong)?,
+            "count" => request.count = count(value).ok_or_else(invalid)?,
             "driver" => value.clone_into(&mut request.driver),
             "device" => request.device_ids.push(value.to_owned()),
             "capabilities" => {
-                let set = request.capabilities.first_mut().ok_or_else(wrong)?;
+                let set = request.capabilities.first_mut().ok_or_else(invalid)?;
                 if !set.iter().any(|known| known == value) {
                     set.push(value.to_owned());
                 }
             }
-            _ => return Err(wrong()),
+            _ => return Err(invalid()),
         }
         last = key;
     }
     match (request.count, request.device_ids.is_empty()) {
         (0, true) => request.count = 1,
         (0, false) | (_, true) => {}
-        (_, false) => return Err(wrong()),
+        (_, false) => return Err(invalid()),
     }
     Ok(request)
 }
 
 /// Parses `KIND=PATTERN[,driver=NAME][,shared]`, such as `gpu=/dev/nvidia*,driver=nvidia`.
 pub fn device_kind(text: &str) -> Result<DeviceKind, ParseError> {
-    let wrong = || {
+    let invalid = || {
         let allowed =
             "KIND=/PATH[,driver=NAME][,shared]; the last path component may contain one *";
         ParseError::new("device kind", text, allowed)
@@ -94,11 +94,11 @@ pub fn device_kind(text: &str) -> Result<DeviceKind, ParseError> {
     let (kind, pattern) = pieces
         .next()
         .and_then(|it| it.split_once('='))
-        .ok_or_else(wrong)?;
-    let (folder, name) = pattern.rsplit_once('/').ok_or_else(wrong)?;
-    let sound = pattern.starts_with('/') && !name.is_empty() && name.matches('*').count() <= 1;
-    if kind.is_empty() || !sound || folder.contains('*') {
-        return Err(wrong());
+        .ok_or_else(invalid)?;
+    let (folder, name) = pattern.rsplit_once('/').ok_or_else(invalid)?;
+    let is_valid = pattern.starts_with('/') && !name.is_empty() && name.matches('*').count() <= 1;
+    if kind.is_empty() || !is_valid || folder.contains('*') {
+        return Err(invalid());
     }
     let mut found = DeviceKind {
         kind: kind.to_owned(),
@@ -110,7 +110,7 @@ pub fn device_kind(text: &str) -> Result<DeviceKind, ParseError> {
         match piece.split_once('=') {
             None if piece == "shared" => found.shared = true,
             Some(("driver", name)) if !name.is_empty() => name.clone_into(&mut found.driver),
-            _ => return Err(wrong()),
+            _ => return Err(invalid()),
         }
     }
     Ok(found)
@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(read("/dev/a:/dev/b"), want("/dev/a", "/dev/b", "rwm"));
         assert_eq!(read("/dev/a:r"), want("/dev/a", "/dev/a", "r"));
         assert_eq!(read("/dev/a:/dev/b:rw"), want("/dev/a", "/dev/b", "rw"));
-        for wrong in [
+        for invalid in [
             "",
             "dev/a",
             "/dev/a:x",
@@ -140,7 +140,7 @@ mod tests {
             "/dev/a::",
             "a.com/b=c",
         ] {
-            assert_eq!(device(wrong).unwrap_err().what, "device", "{wrong}");
+            assert_eq!(device(invalid).unwrap_err().what, "device", "{invalid}");
         }
     }
 
@@ -158,11 +158,11 @@ mod tests {
             (chosen.driver.as_str(), chosen.device_ids.len()),
             ("nvidia", 2)
         );
-        let able = gpus("count=all,capabilities=utility").unwrap();
-        assert_eq!(able.count, -1);
-        assert_eq!(able.capabilities, [["gpu", "utility"]]);
-        for wrong in ["", "0", "-1", "few", "device=", "count=1,device=0", "x=y"] {
-            assert_eq!(gpus(wrong).unwrap_err().what, "GPU request", "{wrong}");
+        let with_capabilities = gpus("count=all,capabilities=utility").unwrap();
+        assert_eq!(with_capabilities.count, -1);
+        assert_eq!(with_capabilities.capabilities, [["gpu", "utility"]]);
+        for invalid in ["", "0", "-1", "few", "device=", "count=1,device=0", "x=y"] {
+            assert_eq!(gpus(invalid).unwrap_err().what, "GPU request", "{invalid}");
         }
     }
 
@@ -174,7 +174,7 @@ mod tests {
             ("gpu", "nvidia", false)
         );
         assert!(device_kind("fuse=/dev/fuse,shared").unwrap().shared);
-        for wrong in [
+        for invalid in [
             "",
             "gpu",
             "gpu=",
@@ -184,9 +184,9 @@ mod tests {
             "gpu=/dev/a,x",
         ] {
             assert_eq!(
-                device_kind(wrong).unwrap_err().what,
+                device_kind(invalid).unwrap_err().what,
                 "device kind",
-                "{wrong}"
+                "{invalid}"
             );
         }
     }

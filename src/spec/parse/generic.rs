@@ -42,8 +42,8 @@ mod tests {
         ] {
             assert_eq!(generic_resource(text), Ok(want));
         }
-        for wrong in ["", "ssd", "ssd=", "=1", "ssd=0", "ssd=-1", "gpu=a,b"] {
-            let error = generic_resource(wrong).unwrap_err().to_string();
+        for invalid in ["", "ssd", "ssd=", "=1", "ssd=0", "ssd=-1", "gpu=a,b"] {
+            let error = generic_resource(invalid).unwrap_err().to_string();
             assert!(error.contains("KIND=COUNT"), "{error}");
         }
     }

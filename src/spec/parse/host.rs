@@ -40,14 +40,14 @@ mod tests {
     use crate::parse::bytes;
 
     #[test]
-    fn lengths_of_time_are_microseconds_unless_they_have_a_unit() {
+    fn durations_default_to_microseconds() {
         assert_eq!(microseconds("50000"), Ok(50_000));
         assert_eq!(microseconds("50ms"), Ok(50_000));
         assert_eq!(microseconds("soon").unwrap_err().what, "duration");
     }
 
     #[test]
-    fn profiles_are_files_unless_they_are_there_already() {
+    fn seccomp_profile_is_a_file_unless_inline_or_unconfined() {
         assert_eq!(seccomp_file("seccomp=a.json"), Some("a.json"));
         assert_eq!(seccomp_file("seccomp:a.json"), Some("a.json"));
         for option in [

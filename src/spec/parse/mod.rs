@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn truth_is_what_go_calls_truth() {
+    fn booleans_are_parsed_as_in_go() {
         assert_eq!(truth("readonly", "True"), Ok(true));
         assert_eq!(truth("readonly", "0"), Ok(false));
         let error = truth("readonly", "yes").unwrap_err();

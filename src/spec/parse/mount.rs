@@ -11,7 +11,7 @@ const PROPAGATIONS: [&str; 6] = [
 
 /// Parses a mount. Type-specific options go into Docker's `BindOptions`, `VolumeOptions` and so on.
 pub fn mount(text: &str) -> Result<Mount, ParseError> {
-    let wrong = |allowed: &str| ParseError::new("mount", text, allowed);
+    let invalid = |allowed: &str| ParseError::new("mount", text, allowed);
     let mut mount = Mount {
         kind: Some("volume".to_owned()),
         ..Mount::default()
@@ -35,7 +35,7 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
             ("volume-nocopy", _) => mount.set_option(MountOption::NoCopy, flag("volume-nocopy")?),
             ("pin", _) => mount.set_pin(flag("pin")?),
             (_, None) => {
-                return Err(wrong(&match long_syntax(text) {
+                return Err(invalid(&match long_syntax(text) {
                     Some(long) => format!("KEY=VALUE pairs; use --mount {long}"),
                     None => "KEY=VALUE pairs, such as type=volume,src=data,dst=/data".to_owned(),
                 }));
@@ -43,7 +43,7 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
             ("type", Some(kind)) => {
                 let kind = kind.to_ascii_lowercase();
                 if !KINDS.contains(&kind.as_str()) {
-                    return Err(wrong(
+                    return Err(invalid(
                         "a type of volume, bind, tmpfs, npipe, cluster or image",
                     ));
                 }
@@ -59,7 +59,7 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
     check(text, &mount)?;
     if is_bare_engine {
         if !mount.is_bind() {
-            return Err(wrong("type=bind with bare-engine"));
+            return Err(invalid("type=bind with bare-engine"));
         }
         mount.set_bare_engine();
     }
@@ -86,26 +86,26 @@ fn long_syntax(text: &str) -> Option<String> {
 }
 
 fn check(text: &str, mount: &Mount) -> Result<(), ParseError> {
-    let wrong = |allowed: &str| ParseError::new("mount", text, allowed);
+    let invalid = |allowed: &str| ParseError::new("mount", text, allowed);
     let kind = mount.kind.as_deref().unwrap_or("volume");
     if mount.target.is_empty() {
-        return Err(wrong("a target"));
+        return Err(invalid("a target"));
     }
     match kind {
-        "bind" if mount.source.is_empty() => return Err(wrong("a source for a bind mount")),
+        "bind" if mount.source.is_empty() => return Err(invalid("a source for a bind mount")),
         "bind" if !mount.source.starts_with('/') => {
-            return Err(wrong("an absolute path as the source of a bind mount"));
+            return Err(invalid("an absolute path as the source of a bind mount"));
         }
         "tmpfs" if !mount.source.is_empty() => {
-            return Err(wrong("no source for a tmpfs mount"));
+            return Err(invalid("no source for a tmpfs mount"));
         }
-        "image" if mount.source.is_empty() => return Err(wrong("an image as the source")),
+        "image" if mount.source.is_empty() => return Err(invalid("an image as the source")),
         _ => {}
     }
     let is_misplaced =
         |group: &OptionGroup| group.mount_type() != kind && mount.options.contains_key(group.key());
     if let Some(group) = OptionGroup::ALL.into_iter().find(is_misplaced) {
-        return Err(wrong(&format!(
+        return Err(invalid(&format!(
             "no {} in a mount of type {kind}",
             group.key()
         )));
@@ -115,12 +115,12 @@ fn check(text: &str, mount: &Mount) -> Result<(), ParseError> {
 
 /// Sets the option of one `KEY=VALUE` pair of the mount `text`.
 fn read_option(mount: &mut Mount, text: &str, key: &str, value: &str) -> Result<(), ParseError> {
-    let wrong = |allowed: String| ParseError::new("mount", text, allowed);
+    let invalid = |allowed: String| ParseError::new("mount", text, allowed);
     match key {
         "consistency" => mount.set_option(MountOption::Consistency, value),
         "bind-propagation" => {
             if !PROPAGATIONS.contains(&value) {
-                return Err(wrong(format!(
+                return Err(invalid(format!(
                     "a bind-propagation of {}",
                     PROPAGATIONS.join(", ")
                 )));
@@ -133,7 +133,7 @@ fn read_option(mount: &mut Mount, text: &str, key: &str, value: &str) -> Result<
             "writable" => mount.set_option(MountOption::ReadOnlyNonRecursive, true),
             "readonly" => mount.set_option(MountOption::ReadOnlyForceRecursive, true),
             _ => {
-                return Err(wrong(
+                return Err(invalid(
                     "a bind-recursive of enabled, disabled, writable or readonly".to_owned(),
                 ));
             }
@@ -152,11 +152,11 @@ fn read_option(mount: &mut Mount, text: &str, key: &str, value: &str) -> Result<
         "tmpfs-size" => mount.set_option(MountOption::TmpfsSizeBytes, quantity::bytes(value)?),
         "tmpfs-mode" => {
             let mode = u32::from_str_radix(value, 8)
-                .map_err(|_| wrong("a tmpfs-mode in octal digits, such as 1777".to_owned()))?;
+                .map_err(|_| invalid("a tmpfs-mode in octal digits, such as 1777".to_owned()))?;
             mount.set_option(MountOption::TmpfsMode, mode);
         }
         _ => {
-            return Err(wrong(format!(
+            return Err(invalid(format!(
                 "one of the keys type, source, target, readonly, pin, bare-engine, consistency, \
                      bind-*, volume-*, tmpfs-*, image-subpath; got {key}"
             )));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn mounts_that_make_no_sense_are_refused() {
+    fn invalid_mounts_are_rejected() {
         for (text, reason) in [
             ("", "KEY=VALUE pairs"),
             ("type=bind,target=/b", "a source for a bind mount"),

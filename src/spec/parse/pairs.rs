@@ -45,10 +45,10 @@ pub fn sysctl(text: &str) -> Result<(String, String), ParseError> {
 
 /// Parses `name:address` and returns it as an `/etc/hosts` line: `address name`.
 pub fn host(text: &str) -> Result<String, ParseError> {
-    let wrong = || ParseError::new("host", text, "NAME:ADDRESS, such as db:10.0.0.5");
-    let (name, address) = text.split_once(':').ok_or_else(wrong)?;
+    let invalid = || ParseError::new("host", text, "NAME:ADDRESS, such as db:10.0.0.5");
+    let (name, address) = text.split_once(':').ok_or_else(invalid)?;
     if name.is_empty() {
-        return Err(wrong());
+        return Err(invalid());
     }
     // Each node's engine replaces `host-gateway` with the address of its host.
     if address == "host-gateway" {
@@ -58,16 +58,16 @@ pub fn host(text: &str) -> Result<String, ParseError> {
         .trim_start_matches('[')
         .trim_end_matches(']')
         .parse()
-        .map_err(|_| wrong())?;
+        .map_err(|_| invalid())?;
     Ok(format!("{address} {name}"))
 }
 
 /// Parses a network attachment: `name`, or `name=N,alias=A,driver-opt=k=v`.
 pub fn network(text: &str) -> Result<NetworkAttachmentConfig, ParseError> {
-    let wrong = |allowed: &str| ParseError::new("network", text, allowed);
+    let invalid = |allowed: &str| ParseError::new("network", text, allowed);
     if !text.contains('=') {
         if text.is_empty() {
-            return Err(wrong("a network name"));
+            return Err(invalid("a network name"));
         }
         return Ok(NetworkAttachmentConfig {
             target: text.to_owned(),
@@ -78,7 +78,7 @@ pub fn network(text: &str) -> Result<NetworkAttachmentConfig, ParseError> {
     for field in fields(text)? {
         let (key, value) = field
             .split_once('=')
-            .ok_or_else(|| wrong("NAME, or name=NAME,alias=ALIAS,driver-opt=KEY=VALUE"))?;
+            .ok_or_else(|| invalid("NAME, or name=NAME,alias=ALIAS,driver-opt=KEY=VALUE"))?;
         match key.trim().to_ascii_lowercase().as_str() {
             "name" => value.clone_into(&mut network.target),
             "alias" => network.aliases.push(value.to_owned()),
@@ -86,11 +86,11 @@ pub fn network(text: &str) -> Result<NetworkAttachmentConfig, ParseError> {
                 let (key, value) = driver_opt(value)?;
                 network.driver_opts.insert(key, value);
             }
-            _ => return Err(wrong("the keys name, alias and driver-opt")),
+            _ => return Err(invalid("the keys name, alias and driver-opt")),
         }
     }
     if network.target.is_empty() {
-        return Err(wrong("name=NAME"));
+        return Err(invalid("name=NAME"));
     }
     Ok(network)
 }
@@ -117,11 +117,11 @@ pub fn placement_preference(text: &str) -> Result<PlacementPreference, ParseErro
 
 /// Parses `name=soft[:hard]`. A limit of -1 means unlimited.
 pub fn ulimit(text: &str) -> Result<Ulimit, ParseError> {
-    let wrong = || ParseError::new("ulimit", text, "NAME=SOFT[:HARD], such as nofile=1024:2048");
-    let (name, limits) = text.split_once('=').ok_or_else(wrong)?;
+    let invalid = || ParseError::new("ulimit", text, "NAME=SOFT[:HARD], such as nofile=1024:2048");
+    let (name, limits) = text.split_once('=').ok_or_else(invalid)?;
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
-    let soft: i64 = soft.parse().map_err(|_| wrong())?;
-    let hard: i64 = hard.parse().map_err(|_| wrong())?;
+    let soft: i64 = soft.parse().map_err(|_| invalid())?;
+    let hard: i64 = hard.parse().map_err(|_| invalid())?;
     if name.is_empty() || (hard != -1 && (soft == -1 || soft > hard)) {
         return Err(ParseError::new(
             "ulimit",
@@ -169,7 +169,7 @@ pub fn scale(text: &str) -> Result<(String, u64), ParseError> {
 /// Parses `name` or `source=…,target=…,uid=…,gid=…,mode=…`. The mode is octal. The target defaults
 /// to the name, which resolves to `/<name>` for a config and `/run/secrets/<name>` for a secret.
 pub fn file_reference(text: &str) -> Result<FileReference, ParseError> {
-    let wrong = |allowed: &str| ParseError::new("reference", text, allowed);
+    let invalid = |allowed: &str| ParseError::new("reference", text, allowed);
     let mut reference = FileReference {
         source: String::new(),
         target: String::new(),
@@ -183,7 +183,7 @@ pub fn file_reference(text: &str) -> Result<FileReference, ParseError> {
         for field in fields(text)? {
             let (key, value) = field
                 .split_once('=')
-                .ok_or_else(|| wrong("NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0444"))?;
+                .ok_or_else(|| invalid("NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0444"))?;
             match key.to_ascii_lowercase().as_str() {
                 "source" | "src" => value.clone_into(&mut reference.source),
                 "target" => value.clone_into(&mut reference.target),
@@ -191,14 +191,14 @@ pub fn file_reference(text: &str) -> Result<FileReference, ParseError> {
                 "gid" => value.clone_into(&mut reference.gid),
                 "mode" => {
                     reference.mode = u32::from_str_radix(value, 8)
-                        .map_err(|_| wrong("a mode in octal digits, such as 0440"))?;
+                        .map_err(|_| invalid("a mode in octal digits, such as 0440"))?;
                 }
-                _ => return Err(wrong("the keys source, target, uid, gid and mode")),
+                _ => return Err(invalid("the keys source, target, uid, gid and mode")),
             }
         }
     }
     if reference.source.is_empty() {
-        return Err(wrong("a source"));
+        return Err(invalid("a source"));
     }
     if reference.target.is_empty() {
         reference.target.clone_from(&reference.source);

@@ -70,26 +70,26 @@ fn parsed(text: &str) -> Result<ParsedPorts, ParseError> {
 }
 
 fn long(text: &str) -> Result<ParsedPorts, ParseError> {
-    let wrong = |allowed: &str| ParseError::new("port", text, allowed);
+    let invalid = |allowed: &str| ParseError::new("port", text, allowed);
     let mut port = PortConfig::default();
     let mut extension = PortExtension::default();
     let mut mode = None;
     let mut published = None;
     let mut targets = Vec::new();
     for field in fields(text)? {
-        let (key, value) = field.split_once('=').ok_or_else(|| wrong(ALLOWED))?;
+        let (key, value) = field.split_once('=').ok_or_else(|| invalid(ALLOWED))?;
         let numbers = || {
-            range(value).ok_or_else(|| wrong("a port from 0 to 65535, or a range such as 80-82"))
+            range(value).ok_or_else(|| invalid("a port from 0 to 65535, or a range such as 80-82"))
         };
         match key.to_ascii_lowercase().as_str() {
             "target" => targets = numbers()?,
             "published" => published = Some(numbers()?),
-            "protocol" => port.protocol = protocol(value).ok_or_else(|| wrong(ALLOWED))?,
+            "protocol" => port.protocol = protocol(value).ok_or_else(|| invalid(ALLOWED))?,
             "mode" => {
                 mode = Some(match value {
                     "ingress" => PublishMode::Ingress,
                     "host" => PublishMode::Host,
-                    _ => return Err(wrong("mode=ingress or mode=host")),
+                    _ => return Err(invalid("mode=ingress or mode=host")),
                 });
             }
             "host-ip" | "host_ip" => extension.host_ips.push(host_ip(text, value)?),
@@ -97,11 +97,11 @@ fn long(text: &str) -> Result<ParsedPorts, ParseError> {
                 extension.proxy_protocol = Some(match value {
                     "v1" => ProxyProtocol::V1,
                     "v2" => ProxyProtocol::V2,
-                    _ => return Err(wrong("proxy-protocol=v1 or proxy-protocol=v2")),
+                    _ => return Err(invalid("proxy-protocol=v1 or proxy-protocol=v2")),
                 });
             }
             _ => {
-                return Err(wrong(
+                return Err(invalid(
                     "the keys target, published, protocol, mode, host-ip and proxy-protocol",
                 ));
             }
@@ -113,9 +113,9 @@ fn long(text: &str) -> Result<ParsedPorts, ParseError> {
 }
 
 fn short(text: &str) -> Result<ParsedPorts, ParseError> {
-    let wrong = |allowed: &str| ParseError::new("port", text, allowed);
+    let invalid = |allowed: &str| ParseError::new("port", text, allowed);
     let (ports, protocol_name) = text.split_once('/').unwrap_or((text, "tcp"));
-    let protocol = protocol(protocol_name).ok_or_else(|| wrong(ALLOWED))?;
+    let protocol = protocol(protocol_name).ok_or_else(|| invalid(ALLOWED))?;
     let (rest, target) = match ports.rsplit_once(':') {
         None => (None, ports),
         Some((rest, target)) => (Some(rest), target),
@@ -128,7 +128,7 @@ fn short(text: &str) -> Result<ParsedPorts, ParseError> {
     let mut extension = PortExtension::default();
     if let Some(address) = address {
         if address.contains(':') && !address.starts_with('[') {
-            return Err(wrong("an IPv6 address in brackets, such as [::1]:80:80"));
+            return Err(invalid("an IPv6 address in brackets, such as [::1]:80:80"));
         }
         extension.host_ips.push(host_ip(text, address)?);
     }
@@ -136,9 +136,9 @@ fn short(text: &str) -> Result<ParsedPorts, ParseError> {
         protocol,
         ..PortConfig::default()
     };
-    let targets = range(target).ok_or_else(|| wrong(ALLOWED))?;
+    let targets = range(target).ok_or_else(|| invalid(ALLOWED))?;
     let published = published.filter(|it| !it.is_empty());
-    let published = published.map(|it| range(it).ok_or_else(|| wrong(ALLOWED)));
+    let published = published.map(|it| range(it).ok_or_else(|| invalid(ALLOWED)));
     let ports = pairs(text, &port, published.transpose()?, &targets, &extension)?;
     Ok(ParsedPorts { ports, mode: None })
 }
@@ -163,15 +163,15 @@ fn pairs(
     targets: &[u16],
     extension: &PortExtension,
 ) -> Result<Vec<PortRequest>, ParseError> {
-    let wrong = |allowed: &str| ParseError::new("port", text, allowed);
+    let invalid = |allowed: &str| ParseError::new("port", text, allowed);
     if targets.is_empty() || targets.contains(&0) {
-        return Err(wrong("a target port from 1 to 65535"));
+        return Err(invalid("a target port from 1 to 65535"));
     }
     let published = published.unwrap_or_else(|| vec![0; targets.len()]);
     if targets.len() != published.len() && targets.len() != 1 {
         let many = published.len();
         let few = targets.len();
-        return Err(wrong(&format!(
+        return Err(invalid(&format!(
             "as many published ports as targets, or one target (got {many} published ports and {few} targets)"
         )));
     }

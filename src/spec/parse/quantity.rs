@@ -5,7 +5,7 @@ use crate::time::Nanos;
 
 /// Parses a non-negative duration as a sum of numbers with units: `1h30m`, `1.5s`, `200ms` or `0`.
 pub fn duration(text: &str) -> Result<Nanos, ParseError> {
-    let wrong = || {
+    let invalid = || {
         ParseError::new(
             "duration",
             text,
@@ -17,13 +17,13 @@ pub fn duration(text: &str) -> Result<Nanos, ParseError> {
     }
     let mut rest = text.strip_prefix('+').unwrap_or(text);
     if rest.is_empty() {
-        return Err(wrong());
+        return Err(invalid());
     }
     let mut total: i128 = 0;
     while !rest.is_empty() {
         let digits = rest
             .find(|next: char| !next.is_ascii_digit() && next != '.')
-            .ok_or_else(wrong)?;
+            .ok_or_else(invalid)?;
         let (number, tail) = rest.split_at(digits);
         let unit_length = tail
             .find(|next: char| next.is_ascii_digit() || next == '.')
@@ -36,11 +36,11 @@ pub fn duration(text: &str) -> Result<Nanos, ParseError> {
             "s" => 1_000_000_000,
             "m" => 60_000_000_000,
             "h" => 3_600_000_000_000,
-            _ => return Err(wrong()),
+            _ => return Err(invalid()),
         };
-        total = scaled(number, unit)
+        total = scale_decimal(number, unit)
             .and_then(|part| total.checked_add(part))
-            .ok_or_else(wrong)?;
+            .ok_or_else(invalid)?;
         rest = tail;
     }
     // The result must fit in 64 bits of nanoseconds.
@@ -51,7 +51,7 @@ pub fn duration(text: &str) -> Result<Nanos, ParseError> {
 /// Parses a size such as `512m`, `1.5g` or `1024` into bytes. The optional units b, k, m, g, t and
 /// p are powers of 1024, and `kb` and `kib` both mean `k`.
 pub fn bytes(text: &str) -> Result<i64, ParseError> {
-    let wrong = || {
+    let invalid = || {
         ParseError::new(
             "size",
             text,
@@ -77,9 +77,9 @@ pub fn bytes(text: &str) -> Result<i64, ParseError> {
         "g" => 3,
         "t" => 4,
         "p" => 5,
-        _ => return Err(wrong()),
+        _ => return Err(invalid()),
     };
-    let size = scaled(number, 1024_i128.pow(power)).ok_or_else(wrong)?;
+    let size = scale_decimal(number, 1024_i128.pow(power)).ok_or_else(invalid)?;
     i64::try_from(size).map_err(|_| ParseError::new("size", text, "at most 8191p"))
 }
 
@@ -92,7 +92,7 @@ pub fn count(text: &str) -> Result<u64, ParseError> {
 /// Parses a number of CPUs, such as `0.5` or `2`, into units of 10^-9.
 pub fn cpus(text: &str) -> Result<i64, ParseError> {
     let fraction = text.split_once('.').map_or(0, |(_, digits)| digits.len());
-    scaled(text, 1_000_000_000)
+    scale_decimal(text, 1_000_000_000)
         .filter(|_| fraction <= 9)
         .and_then(|nano_cpus| i64::try_from(nano_cpus).ok())
         .ok_or_else(|| {
@@ -127,7 +127,7 @@ pub fn error_rate(text: &str) -> Result<f64, ParseError> {
 
 /// Multiplies the decimal `number` by `unit` exactly and rounds down. Returns `None` if `number` is
 /// invalid or the result overflows.
-fn scaled(number: &str, unit: i128) -> Option<i128> {
+fn scale_decimal(number: &str, unit: i128) -> Option<i128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let all_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
     if (whole.is_empty() && fraction.is_empty()) || !all_digits(whole) || !all_digits(fraction) {

@@ -52,14 +52,14 @@ impl FromStr for HttpRoute {
 
     /// Parses and validates a route.
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let wrong = |allowed: &str| ParseError::new("route", text, allowed);
+        let invalid = |allowed: &str| ParseError::new("route", text, allowed);
         let mut parts = text.split(',').map(str::trim);
         let target = parts.next().and_then(|first| first.split_once('='));
-        let (address, port) = target.ok_or_else(|| wrong(SYNTAX))?;
+        let (address, port) = target.ok_or_else(|| invalid(SYNTAX))?;
         let mut route = route_at(address, text)?;
         route.port = port
             .parse()
-            .map_err(|_| wrong("a port from 1 to 65535 after the first ="))?;
+            .map_err(|_| invalid("a port from 1 to 65535 after the first ="))?;
         let mut seen = BTreeSet::new();
         for option in parts {
             let (name, value) = match option.split_once('=') {
@@ -68,7 +68,7 @@ impl FromStr for HttpRoute {
             };
             route.set_option(name, value)?;
             if !seen.insert(name) && name != "allow" {
-                return Err(wrong(&format!("the option {name} at most once")));
+                return Err(invalid(&format!("the option {name} at most once")));
             }
         }
         route.path = route.prefix().to_owned();

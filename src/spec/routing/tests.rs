@@ -27,7 +27,7 @@ fn an_exact_path_keeps_its_slash_and_has_an_address_of_its_own() {
 }
 
 #[test]
-fn the_host_for_all_others_has_no_certificate() {
+fn catch_all_host_has_no_certificate() {
     assert_eq!(route("*=80").certificate_source(), None);
     for text in [
         "*=80,tls=cluster",
@@ -279,7 +279,7 @@ fn any_route() -> impl Strategy<Value = HttpRoute> {
 
 proptest! {
     #[test]
-    fn a_route_is_read_back_from_its_text(route in any_route()) {
+    fn route_round_trips_through_text(route in any_route()) {
         prop_assert_eq!(route.to_string().parse::<HttpRoute>(), Ok(route));
     }
 }

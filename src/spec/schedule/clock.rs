@@ -67,7 +67,7 @@ impl Clock {
                     let weekday = day.weekday().to_sunday_zero_offset();
                     u8::try_from(weekday).is_ok_and(|weekday| self.cron.has_day(number, weekday))
                 });
-            if suits && let Some(found) = self.on_day(day, at, local) {
+            if suits && let Some(found) = self.first_on_day(day, at, local) {
                 return i64::try_from(found.as_nanosecond()).ok().map(Timestamp);
             }
             day = day.tomorrow().ok()?;
@@ -117,8 +117,8 @@ impl Clock {
 
     /// Returns the first firing time on `day` that is after `at`. `local` is `at` in the schedule's
     /// time zone.
-    fn on_day(&self, day: Date, at: Moment, local: DateTime) -> Option<Moment> {
-        if self.is_even(day) {
+    fn first_on_day(&self, day: Date, at: Moment, local: DateTime) -> Option<Moment> {
+        if self.has_constant_offset(day) {
             let (hour, minute) = match day.cmp(&local.date()) {
                 std::cmp::Ordering::Less => return None,
                 std::cmp::Ordering::Equal => (local.hour(), local.minute()),
@@ -139,7 +139,7 @@ impl Clock {
     }
 
     /// Returns whether the UTC offset is constant throughout `day`, including its boundaries.
-    fn is_even(&self, day: Date) -> bool {
+    fn has_constant_offset(&self, day: Date) -> bool {
         let offset = |date: Result<Date, _>| {
             let noon = date.ok()?.at(12, 0, 0, 0);
             let instant = self.zone.to_ambiguous_timestamp(noon).compatible().ok()?;
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn times_come_in_order_and_after_the_one_given() {
+    fn firing_times_are_ordered_and_after_the_start() {
         assert_eq!(
             next("*/20 8,9 * * mon-fri", "", "2026-11-20T09:20:00Z", 3),
             [
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_of_day_in_a_gap_is_due_when_clocks_leap() {
+    fn time_in_a_dst_gap_fires_at_the_transition() {
         let day = "2026-03-28T12:00:00Z";
         assert_eq!(
             next("30 2 * * *", "Europe/Rome", day, 2),
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_of_day_that_comes_twice_is_due_the_first_time() {
+    fn time_in_a_dst_overlap_fires_only_the_first_time() {
         assert_eq!(
             next("30 2 * * *", "Europe/Rome", "2026-10-24T12:00:00Z", 2),
             ["2026-10-25 02:30 +02:00", "2026-10-26 02:30 +01:00"]
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn real_hours_neither_leap_nor_repeat() {
+    fn hourly_schedule_follows_elapsed_time_across_dst() {
         assert_eq!(
             next("30 * * * *", "Europe/Rome", "2026-03-29T00:00:00Z", 3),
             [
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn every_half_hour_is_every_half_hour_in_every_zone_for_a_year() {
+    fn half_hourly_schedule_keeps_its_interval_in_every_zone() {
         for zone in [
             "",
             "Europe/Rome",
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daily_time_comes_once_a_day_in_every_zone() {
+    fn daily_schedule_fires_once_a_day_in_every_zone() {
         for zone in [
             "Europe/Rome",
             "America/New_York",
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_time_before_another_is_found() {
+    fn previous_firing_time_is_found() {
         let clock = Clock::new("0 4 1 * *", "Europe/Rome").unwrap();
         let at = |text: &str| text.parse::<Timestamp>().unwrap();
         let found = clock.last_between(at("2026-01-01T00:00:00Z"), at("2026-11-23T00:00:00Z"));

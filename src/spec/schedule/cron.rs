@@ -55,7 +55,7 @@ pub enum CronError {
 }
 
 /// The name and allowed values of a field.
-struct Kind {
+struct FieldSpec {
     name: &'static str,
     low: u8,
     high: u8,
@@ -63,25 +63,25 @@ struct Kind {
     names: &'static [&'static str],
 }
 
-const MINUTE: Kind = Kind {
+const MINUTE: FieldSpec = FieldSpec {
     name: "minute",
     low: 0,
     high: 59,
     names: &[],
 };
-const HOUR: Kind = Kind {
+const HOUR: FieldSpec = FieldSpec {
     name: "hour",
     low: 0,
     high: 23,
     names: &[],
 };
-const DAY: Kind = Kind {
+const DAY: FieldSpec = FieldSpec {
     name: "day of the month",
     low: 1,
     high: 31,
     names: &[],
 };
-const MONTH: Kind = Kind {
+const MONTH: FieldSpec = FieldSpec {
     name: "month",
     low: 1,
     high: 12,
@@ -100,7 +100,7 @@ const MONTH: Kind = Kind {
         "december",
     ],
 };
-const WEEKDAY: Kind = Kind {
+const WEEKDAY: FieldSpec = FieldSpec {
     name: "day of the week",
     low: 0,
     high: 7,
@@ -202,10 +202,10 @@ impl FromStr for Cron {
     }
 }
 
-fn field(text: &str, kind: &Kind) -> Result<Field, CronError> {
+fn field(text: &str, kind: &FieldSpec) -> Result<Field, CronError> {
     let mut bits = 0;
     for part in text.split(',') {
-        bits |= part_of(part, kind).ok_or_else(|| CronError::Part {
+        bits |= parse_part(part, kind).ok_or_else(|| CronError::Part {
             part: part.to_owned(),
             field: kind.name,
             low: kind.low,
@@ -219,7 +219,7 @@ fn field(text: &str, kind: &Kind) -> Result<Field, CronError> {
 }
 
 /// Parses `*`, `5` or `5-10`, each with an optional step: `*/15`, `5-30/5`. `5/15` means `5-59/15`.
-fn part_of(part: &str, kind: &Kind) -> Option<u64> {
+fn parse_part(part: &str, kind: &FieldSpec) -> Option<u64> {
     let (range, step) = match part.split_once('/') {
         Some((range, step)) => (range, Some(digits(step).filter(|step| *step > 0)?)),
         None => (part, None),
@@ -247,7 +247,7 @@ fn part_of(part: &str, kind: &Kind) -> Option<u64> {
     Some(numbers.fold(0, |bits, number| bits | 1 << number))
 }
 
-fn number(text: &str, kind: &Kind) -> Option<u8> {
+fn number(text: &str, kind: &FieldSpec) -> Option<u8> {
     let text = text.to_ascii_lowercase();
     let named = kind
         .names
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_suits_both_fields_or_one_of_two_closed_ones() {
+    fn day_and_weekday_are_ored_only_if_both_are_restricted() {
         let suits = |text: &str, day, weekday| text.parse::<Cron>().unwrap().has_day(day, weekday);
         assert!(suits("0 0 13 * *", 13, 2) && !suits("0 0 13 * *", 12, 5));
         assert!(suits("0 0 * * fri", 12, 5) && !suits("0 0 * * fri", 12, 4));

@@ -114,7 +114,7 @@ impl FromStr for SelectorPort {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let wrong = || {
+        let invalid = || {
             let allowed = "PORT[:TARGET][/PROTOCOL][,name=NAME][,published=PORT], such as 80:http";
             ParseError::new("port", text, allowed)
         };
@@ -127,7 +127,7 @@ impl FromStr for SelectorPort {
         };
         let mut port = Self {
             protocol,
-            port: parse::port_number(port).map_err(|_| wrong())?,
+            port: parse::port_number(port).map_err(|_| invalid())?,
             target,
             ..Self::default()
         };
@@ -135,9 +135,9 @@ impl FromStr for SelectorPort {
             match parse::option(&field) {
                 ("name", Some(name)) if port.name.is_empty() => port.name = name.to_owned(),
                 ("published", Some(number)) if port.published.is_none() => {
-                    port.published = Some(number.parse().map_err(|_| wrong())?);
+                    port.published = Some(number.parse().map_err(|_| invalid())?);
                 }
-                _ => return Err(wrong()),
+                _ => return Err(invalid()),
             }
         }
         Ok(port)

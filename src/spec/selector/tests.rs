@@ -54,7 +54,7 @@ fn selectors_match_as_in_kubernetes() {
 }
 
 #[test]
-fn a_port_reads_back() {
+fn selector_port_round_trips() {
     for text in ["80", "80:http", "53:5353/udp,name=dns,published=0"] {
         assert_eq!(text.parse::<SelectorPort>().unwrap().to_string(), text);
     }
@@ -95,12 +95,12 @@ fn some_settings_are_only_for_kubernetes() {
             "Routes[0].Tls"
         ]
     );
-    let wrong = serde_json::json!({
+    let invalid = serde_json::json!({
         "Name": "web", "ExternalName": "a b", "Address": "10.0.0.9",
         "Routes": [{"Host": "a.test", "Port": 80}],
     });
     assert_eq!(
-        fields(wrong, true),
+        fields(invalid, true),
         ["ExternalName", "Address", "Routes[0].Port"]
     );
 }

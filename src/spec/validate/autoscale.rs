@@ -1,6 +1,6 @@
 //! Validates autoscaling settings.
 
-use super::extension::check_known;
+use super::extension::check_unknown_fields;
 use super::{Findings, MAX_REPLICAS, quoted};
 use crate::extension::{Autoscale, Bounds, Measure, ScheduledBounds};
 use crate::network::is_nodes_own;
@@ -14,7 +14,7 @@ const FIELD: &str = "Swarmr.Autoscale";
 const MAX_PERCENT: u64 = 1_000;
 
 pub(super) fn check_autoscale(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings) {
-    check_known(FIELD, &autoscale.other, found);
+    check_unknown_fields(FIELD, &autoscale.other, found);
     if !matches!(spec.mode, Mode::Replicated(_)) {
         found.add(
             FIELD,
@@ -41,11 +41,11 @@ pub(super) fn check_autoscale(spec: &ServiceSpec, autoscale: &Autoscale, found: 
 }
 
 fn check_bounds(autoscale: &Autoscale, found: &mut Findings) {
-    let usual = Bounds {
+    let base_bounds = Bounds {
         min: autoscale.min.unwrap_or(1),
         max: autoscale.max,
     };
-    check_pair(FIELD, usual, found);
+    check_pair(FIELD, base_bounds, found);
     for (place, schedule) in autoscale.schedules.iter().enumerate() {
         let at = format!("{FIELD}.Schedules[{place}]");
         if schedule.min.or(schedule.max).is_none() {
@@ -57,13 +57,13 @@ fn check_bounds(autoscale: &Autoscale, found: &mut Findings) {
             );
         }
         let bounds = Bounds {
-            min: schedule.min.unwrap_or(usual.min),
-            max: schedule.max.unwrap_or(usual.max),
+            min: schedule.min.unwrap_or(base_bounds.min),
+            max: schedule.max.unwrap_or(base_bounds.max),
         };
-        if bounds != usual {
+        if bounds != base_bounds {
             check_pair(&at, bounds, found);
         }
-        check_clock(&at, schedule, found);
+        check_scheduled_bounds(&at, schedule, found);
     }
 }
 
@@ -85,7 +85,7 @@ fn check_pair(at: &str, bounds: Bounds, found: &mut Findings) {
     }
 }
 
-fn check_clock(at: &str, schedule: &ScheduledBounds, found: &mut Findings) {
+fn check_scheduled_bounds(at: &str, schedule: &ScheduledBounds, found: &mut Findings) {
     let Err(error) = Clock::new(&schedule.cron, &schedule.time_zone) else {
         return;
     };
@@ -257,15 +257,15 @@ mod tests {
 
     #[test]
     fn only_wakeable_services_may_scale_to_zero() {
-        let sleepy = json!({"Min": 0, "Max": 5});
+        let scale_to_zero = json!({"Min": 0, "Max": 5});
         let port = |protocol: &str, mode: &str| {
             json!({"EndpointSpec": {"Mode": mode, "Ports": [
                 {"Protocol": protocol, "TargetPort": 80, "PublishedPort": 80, "PublishMode": "ingress"}
             ]}})
         };
-        assert_eq!(problems(&sleepy, port("tcp", "vip")), [""; 0]);
+        assert_eq!(problems(&scale_to_zero, port("tcp", "vip")), [""; 0]);
         for deaf in [json!({}), port("udp", "vip")] {
-            let messages = problems(&sleepy, deaf);
+            let messages = problems(&scale_to_zero, deaf);
             assert!(
                 messages.len() == 1 && messages[0].contains("set min=1"),
                 "{messages:?}"

@@ -36,7 +36,7 @@ fn check_container(at: &str, container: &ContainerSpec, found: &mut Findings) {
         );
     }
     if let Some(grace) = container.stop_grace_period {
-        found.leniently(|found| found.length(format!("{at}.StopGracePeriod"), grace));
+        found.as_warnings(|found| found.length(format!("{at}.StopGracePeriod"), grace));
     }
     if let Some(health) = &container.healthcheck {
         check_healthcheck(&format!("{at}.Healthcheck"), health, found);
@@ -57,14 +57,14 @@ fn check_container(at: &str, container: &ContainerSpec, found: &mut Findings) {
 }
 
 fn check_healthcheck(at: &str, health: &Healthcheck, found: &mut Findings) {
-    const SHORTEST: Nanos = Nanos::from_millis(1);
+    const MIN_DURATION: Nanos = Nanos::from_millis(1);
     for (name, length) in [
         ("Interval", health.interval),
         ("Timeout", health.timeout),
         ("StartPeriod", health.start_period),
         ("StartInterval", health.start_interval),
     ] {
-        if length != Nanos::ZERO && length < SHORTEST {
+        if length != Nanos::ZERO && length < MIN_DURATION {
             found.add(
                 format!("{at}.{name}"),
                 format!("{} ns", length.0),

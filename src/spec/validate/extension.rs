@@ -16,7 +16,7 @@ use crate::{Mode, RestartPolicy, ServiceSpec, UpdateOrder};
 const MAX_REVISIONS: u64 = 100;
 
 pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
-    check_known("Swarmr", &extension.other, found);
+    check_unknown_fields("Swarmr", &extension.other, found);
     check_affinities("Affinities", &extension.affinities, found);
     check_affinities("AntiAffinities", &extension.anti_affinities, found);
     check_devices(&extension.devices, found);
@@ -73,7 +73,7 @@ pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, found: 
     }
 }
 
-pub(super) fn check_known(
+pub(super) fn check_unknown_fields(
     field: &str,
     other: &BTreeMap<String, serde_json::Value>,
     found: &mut Findings,
@@ -94,7 +94,7 @@ pub(super) fn check_known(
 /// Rejects a load-balancing policy on a `dnsrr` service, whose clients choose a task themselves.
 fn check_connections(spec: &ServiceSpec, connections: &Connections, found: &mut Findings) {
     let field = "Swarmr.Connections";
-    check_known(field, &connections.other, found);
+    check_unknown_fields(field, &connections.other, found);
     if !spec.wants_vip() {
         found.add(
             field,
@@ -147,7 +147,7 @@ fn check_strict(spec: &ServiceSpec, found: &mut Findings) {
 }
 
 fn check_rolling(field: &str, rolling: &RollingExtension, found: &mut Findings) {
-    check_known(field, &rolling.other, found);
+    check_unknown_fields(field, &rolling.other, found);
     if let Some(timeout) = rolling
         .drain_timeout
         .filter(|_| field.ends_with("Rollback"))
@@ -202,7 +202,7 @@ fn check_steps(spec: &ServiceSpec, update: &RollingExtension, found: &mut Findin
 
 fn check_restart(spec: &ServiceSpec, restart: &RestartExtension, found: &mut Findings) {
     let field = "Swarmr.Restart";
-    check_known(field, &restart.other, found);
+    check_unknown_fields(field, &restart.other, found);
     for (name, length) in [("MaxDelay", restart.max_delay), ("Reset", restart.reset)] {
         if let Some(length) = length {
             found.length(format!("{field}.{name}"), length);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Findings;
-use super::extension::check_known;
+use super::extension::check_unknown_fields;
 use crate::extension::{ContainerRef, HostConfig};
 
 /// The weights that the kernel's block I/O scheduler accepts.
@@ -13,7 +13,7 @@ pub(super) fn check_host_config(at: &str, container: ContainerRef<'_>, found: &m
     let Some(host) = container.host_config else {
         return;
     };
-    check_known(at, &host.other, found);
+    check_unknown_fields(at, &host.other, found);
     check_modes(at, host, found);
     check_cpu(at, container, host, found);
     check_devices(at, host, found);

@@ -47,7 +47,7 @@ pub(super) fn check_generic(
             // the node's free resources.
             match resource {
                 GenericResource::Discrete(it) if it.value < 0 => incomplete(found),
-                _ => found.leniently(incomplete),
+                _ => found.as_warnings(incomplete),
             }
         } else if !seen.insert(key) {
             found.add(

@@ -23,7 +23,7 @@ pub(super) fn check_job(spec: &ServiceSpec, found: &mut Findings) {
         unsupported("UpdateConfig", found);
     }
     if spec.rollback_config.is_some() {
-        found.leniently(|found| unsupported("RollbackConfig", found));
+        found.as_warnings(|found| unsupported("RollbackConfig", found));
     }
     if let Mode::ReplicatedJob(job) = &spec.mode
         && job.max_concurrent() == 0

@@ -110,11 +110,11 @@ impl Findings {
     }
 
     fn warn(&mut self, field: impl Into<String>, got: String, allowed: &str, fix: &str) {
-        self.leniently(|found| found.add(field, got, allowed, fix));
+        self.as_warnings(|found| found.add(field, got, allowed, fix));
     }
 
     /// Runs `check` and records its errors as warnings.
-    fn leniently(&mut self, check: impl FnOnce(&mut Self)) {
+    fn as_warnings(&mut self, check: impl FnOnce(&mut Self)) {
         let mut found = Self {
             is_workload: self.is_workload,
             ..Self::default()
@@ -145,8 +145,12 @@ impl Findings {
     }
 
     /// Returns the limit for a list of a task's volumes, mounts, files or ports.
-    const fn list_limit(&self, usual: usize) -> usize {
-        if self.is_workload { 16 * usual } else { usual }
+    const fn list_limit(&self, base_limit: usize) -> usize {
+        if self.is_workload {
+            16 * base_limit
+        } else {
+            base_limit
+        }
     }
 
     /// Reports the second use of a `what` that must be unique.

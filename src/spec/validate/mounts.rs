@@ -18,7 +18,7 @@ pub(super) fn check_mounts(container: &str, mounts: &[Mount], found: &mut Findin
     let mut directories = BTreeSet::new();
     for (place, mount) in mounts.iter().enumerate() {
         let at = format!("{container}.Mounts[{place}]");
-        found.leniently(|found| check_target(mount, &at, found));
+        found.as_warnings(|found| check_target(mount, &at, found));
         let duplicate = |found: &mut Findings| {
             found.add(
                 format!("{at}.Target"),
@@ -30,7 +30,7 @@ pub(super) fn check_mounts(container: &str, mounts: &[Mount], found: &mut Findin
         if !targets.insert(&mount.target) {
             duplicate(found);
         } else if !directories.insert(mount.target.trim_end_matches('/')) {
-            found.leniently(duplicate);
+            found.as_warnings(duplicate);
         }
         let kind = mount.kind.as_deref().unwrap_or("volume");
         let mut unmountable = UNMOUNTABLE.iter();
@@ -42,7 +42,7 @@ pub(super) fn check_mounts(container: &str, mounts: &[Mount], found: &mut Findin
                 "use type volume, bind, tmpfs or image",
             );
         }
-        found.leniently(|found| {
+        found.as_warnings(|found| {
             check_option_groups(mount, kind, &at, found);
             match kind {
                 "bind" => check_bind(mount, &at, found),

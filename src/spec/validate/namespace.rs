@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::container::check_amounts;
-use super::extension::check_known;
+use super::extension::check_unknown_fields;
 use super::{Findings, MAX_LABEL_LENGTH, Problem, is_dns_label, is_name_char, quoted};
 use crate::namespace::{MAX_NAME_LENGTH, NAME_LABEL, NamespaceSpec, QuotaResource};
 use crate::network::is_nodes_own;
@@ -30,8 +30,8 @@ pub fn validate_namespace(spec: &NamespaceSpec) -> Vec<Problem> {
         let allowed = "this label is reserved, and always holds the namespace's name";
         found.add("Labels", quoted(NAME_LABEL), allowed, "remove it");
     }
-    check_known("", &spec.other, &mut found);
-    check_known("Quota", &spec.quota.other, &mut found);
+    check_unknown_fields("", &spec.other, &mut found);
+    check_unknown_fields("Quota", &spec.quota.other, &mut found);
     for resource in QuotaResource::ALL {
         if let Some(limit) = spec.quota.limit(resource).filter(|limit| *limit < 0) {
             let got = format!("{resource}={}", resource.format(limit));

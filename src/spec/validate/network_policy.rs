@@ -2,7 +2,7 @@
 
 use ipnet::IpNet;
 
-use super::extension::check_known;
+use super::extension::check_unknown_fields;
 use super::selector::{check_port, check_selector};
 use super::service::check_service_name;
 use super::workload::check_owned_name;
@@ -25,7 +25,7 @@ pub fn validate_network_policy(spec: &NetworkPolicySpec) -> Vec<Problem> {
         check_service_name(&spec.name, &mut found)
     }
     found.labels(&spec.labels);
-    check_known("", &spec.other, &mut found);
+    check_unknown_fields("", &spec.other, &mut found);
     check_selector("Selector", &spec.selector, &mut found);
     if spec.ingress.is_none() && spec.egress.is_none() {
         found.add(
@@ -60,7 +60,7 @@ fn size(rule: &PolicyRule) -> usize {
 }
 
 fn check_rule(at: &str, rule: &PolicyRule, found: &mut Findings) {
-    check_known(at, &rule.other, found);
+    check_unknown_fields(at, &rule.other, found);
     found.at_most(&format!("{at}.Peers"), rule.peers.len(), MAX_ENTRIES);
     found.at_most(&format!("{at}.Ports"), rule.ports.len(), MAX_ENTRIES);
     for (index, peer) in rule.peers.iter().enumerate() {
@@ -72,7 +72,7 @@ fn check_rule(at: &str, rule: &PolicyRule, found: &mut Findings) {
 }
 
 fn check_peer(at: &str, peer: &PolicyPeer, found: &mut Findings) {
-    check_known(at, &peer.other, found);
+    check_unknown_fields(at, &peer.other, found);
     if peer.kind_count() != 1 {
         found.add(
             at,
@@ -118,7 +118,7 @@ fn check_peer(at: &str, peer: &PolicyPeer, found: &mut Findings) {
 }
 
 fn check_ports(at: &str, ports: &PolicyPort, found: &mut Findings) {
-    check_known(at, &ports.other, found);
+    check_unknown_fields(at, &ports.other, found);
     if let Some(port) = &ports.port {
         check_port(format!("{at}.Port"), port, found);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::extension::check_known;
+use super::extension::check_unknown_fields;
 use super::probe::{check_hooks, check_probes};
 use super::selector::{PORT_NAME, check_port};
 use super::task_volumes::{check_task_volumes, check_value_ref, check_volume_mounts};
@@ -34,7 +34,7 @@ pub(super) fn check_pod(spec: &ServiceSpec, extension: &Extension, found: &mut F
     let mut ports = BTreeSet::new();
     for (index, (container, fields)) in spec.containers_with_fields().enumerate() {
         let at = &fields.options;
-        check_known(at, &container.options.other, found);
+        check_unknown_fields(at, &container.options.other, found);
         check_probes(spec, container, at, found);
         check_hooks(spec, container, at, found);
         check_variables(container, at, found);
@@ -97,7 +97,7 @@ fn check_names(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) 
     for (index, container) in extension.containers.iter().enumerate() {
         let at = format!("Swarmr.Containers[{index}]");
         let name = &container.name;
-        check_known(&at, &container.other, found);
+        check_unknown_fields(&at, &container.other, found);
         if !is_local_name(name) {
             found.name(format!("{at}.Name"), name, is_name_char, LOCAL_NAME);
         } else if !names.insert(name) {
@@ -233,7 +233,7 @@ fn check_variables(container: ContainerRef<'_>, at: &str, found: &mut Findings) 
     for (index, source) in sources.iter().enumerate() {
         let at = format!("{at}.EnvFrom[{index}]");
         let name = &source.name;
-        check_known(&at, &source.other, found);
+        check_unknown_fields(&at, &source.other, found);
         check_value_ref(&format!("{at}.From"), &source.from, found);
         if !(1..=255).contains(&name.len()) || !name.chars().all(is_allowed) {
             let allowed =
@@ -263,7 +263,7 @@ fn check_ports<'a>(
     );
     for (index, port) in ports.iter().enumerate() {
         let at = format!("{at}.Ports[{index}]");
-        check_known(&at, &port.other, found);
+        check_unknown_fields(&at, &port.other, found);
         check_port(format!("{at}.Port"), &PortRef::Number(port.port), found);
         if !NamedPort::is_name(&port.name) {
             found.add(format!("{at}.Name"), quoted(&port.name), PORT_NAME, "");

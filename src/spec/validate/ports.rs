@@ -178,7 +178,7 @@ mod tests {
         }
     }
     #[test]
-    fn the_proxy_protocol_is_for_connections_that_nodes_pass_on() {
+    fn proxy_protocol_requires_forwarded_connections() {
         let problems = |protocol: &str, mode: &str, sticky: bool| {
             let port = serde_json::json!({"Protocol": protocol, "TargetPort": 80,
                 "PublishedPort": 80, "PublishMode": mode});

@@ -1,6 +1,6 @@
 //! Validates probes and lifecycle hooks.
 
-use super::extension::check_known;
+use super::extension::check_unknown_fields;
 use super::selector::check_port;
 use super::{Findings, quoted};
 use crate::extension::{ContainerRef, ContainerRole, Hook, HttpAction, NamedPort, PortRef, Probe};
@@ -57,7 +57,7 @@ fn reject_on_init(container: ContainerRef<'_>, field: &str, what: &str, found: &
 }
 
 fn check_probe(spec: &ServiceSpec, probe: &Probe, at: &str, found: &mut Findings) {
-    check_known(at, &probe.other, found);
+    check_unknown_fields(at, &probe.other, found);
     if probe.action_count() != 1 {
         let got = format!("{} actions", probe.action_count());
         found.add(
@@ -74,7 +74,7 @@ fn check_probe(spec: &ServiceSpec, probe: &Probe, at: &str, found: &mut Findings
         check_own_port(spec, port, format!("{at}.Tcp"), found);
     }
     if let Some(grpc) = &probe.grpc {
-        check_known(&format!("{at}.Grpc"), &grpc.other, found);
+        check_unknown_fields(&format!("{at}.Grpc"), &grpc.other, found);
         check_own_port(spec, &grpc.port, format!("{at}.Grpc.Port"), found);
         if grpc.service.len() > MAX_TEXT_BYTES {
             let allowed = format!("expected at most {MAX_TEXT_BYTES} bytes");
@@ -145,7 +145,7 @@ pub(super) fn check_hooks(
 }
 
 fn check_hook(spec: &ServiceSpec, hook: &Hook, at: &str, found: &mut Findings) {
-    check_known(at, &hook.other, found);
+    check_unknown_fields(at, &hook.other, found);
     if hook.action_count() != 1 {
         let got = format!("{} actions", hook.action_count());
         found.add(
@@ -232,7 +232,7 @@ fn check_own_port(spec: &ServiceSpec, port: &PortRef, field: String, found: &mut
 }
 
 fn check_http(spec: &ServiceSpec, http: &HttpAction, at: &str, found: &mut Findings) {
-    check_known(at, &http.other, found);
+    check_unknown_fields(at, &http.other, found);
     check_own_port(spec, &http.port, format!("{at}.Port"), found);
     let path = http.path();
     if !path.starts_with('/')

@@ -20,9 +20,9 @@ pub(crate) fn quoted(name: &str) -> String {
 pub fn quoted_with(name: &str, is_allowed: impl Fn(char) -> bool) -> String {
     let mut characters = name.chars().enumerate();
     match characters.find(|(_, character)| !is_allowed(*character)) {
-        Some((place, wrong)) => {
-            let wrong = wrong.escape_default();
-            format!("{} with '{wrong}' at {}", quoted(name), place + 1)
+        Some((place, invalid)) => {
+            let invalid = invalid.escape_default();
+            format!("{} with '{invalid}' at {}", quoted(name), place + 1)
         }
         None => quoted(name),
     }

@@ -1,6 +1,6 @@
 //! Validates ordering, surge and unavailability, disruption budgets and tolerations.
 
-use super::extension::check_known;
+use super::extension::check_unknown_fields;
 use super::{Findings, MAX_LABEL_LENGTH, MAX_REPLICAS, quoted};
 use crate::extension::{Amount, DisruptionBudget, Extension, Ordered, RollingExtension};
 use crate::policy::UpdateConfig;
@@ -14,7 +14,7 @@ pub(super) fn check_rollout(spec: &ServiceSpec, extension: &Extension, found: &m
         ("Rollback", &extension.rollback, &spec.rollback_config),
     ] {
         if let Some(rolling) = rolling {
-            check_pace(spec, rolling, config.as_ref(), name, found);
+            check_strategy(spec, rolling, config.as_ref(), name, found);
         }
         if let Some(config) = config.as_ref().filter(|_| extension.ordered.is_some()) {
             check_ordered_config(config, name, found);
@@ -33,7 +33,7 @@ pub(super) fn check_rollout(spec: &ServiceSpec, extension: &Extension, found: &m
     );
     for (index, toleration) in extension.tolerations.iter().enumerate() {
         let at = format!("Swarmr.Tolerations[{index}]");
-        check_known(&at, &toleration.other, found);
+        check_unknown_fields(&at, &toleration.other, found);
         if !toleration.is_valid() {
             let allowed = format!("expected no key and no value, or {}", taint::CHARACTERS);
             found.add(at, quoted(&toleration.to_string()), &allowed, "");
@@ -54,7 +54,7 @@ fn check_amount(field: String, amount: Option<Amount>, found: &mut Findings) {
 }
 
 /// Checks surge, unavailability and the recreate strategy. `name` is `Update` or `Rollback`.
-fn check_pace(
+fn check_strategy(
     spec: &ServiceSpec,
     rolling: &RollingExtension,
     config: Option<&UpdateConfig>,
@@ -137,7 +137,7 @@ fn check_replicated(spec: &ServiceSpec, field: &str, found: &mut Findings) {
 
 fn check_ordered(spec: &ServiceSpec, ordered: &Ordered, found: &mut Findings) {
     let at = "Swarmr.Ordered";
-    check_known(at, &ordered.other, found);
+    check_unknown_fields(at, &ordered.other, found);
     check_replicated(spec, at, found);
     check_amount(
         format!("{at}.Partition"),
@@ -179,7 +179,7 @@ fn check_ordered_config(config: &UpdateConfig, name: &str, found: &mut Findings)
 
 fn check_budget(spec: &ServiceSpec, budget: &DisruptionBudget, found: &mut Findings) {
     let at = "Swarmr.DisruptionBudget";
-    check_known(at, &budget.other, found);
+    check_unknown_fields(at, &budget.other, found);
     check_replicated(spec, at, found);
     check_amount(format!("{at}.MinAvailable"), budget.min_available, found);
     check_amount(

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::extension::check_known;
+use super::extension::check_unknown_fields;
 use super::{Findings, quoted};
 use crate::ServiceSpec;
 use crate::extension::{RollingExtension, StepSize, StepUnit};
@@ -71,7 +71,7 @@ fn check_listed(
     let mut listed = Vec::new();
     for (index, route) in routes.iter().enumerate() {
         let at = format!("{field}[{index}]");
-        check_known(&at, &route.other, found);
+        check_unknown_fields(&at, &route.other, found);
         for mut problem in route.problems() {
             problem.field = format!("{at}.{}", problem.field);
             found.problems.push(problem);

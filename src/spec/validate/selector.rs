@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::extension::check_known;
+use super::extension::check_unknown_fields;
 use super::routes::check_selector_routes;
 use super::service::check_service_name;
 use super::workload::check_owned_name;
@@ -33,7 +33,7 @@ pub fn validate_selector_service(spec: &SelectorServiceSpec) -> Vec<Problem> {
         check_service_name(&spec.name, &mut found)
     }
     found.labels(&spec.labels);
-    check_known("", &spec.other, &mut found);
+    check_unknown_fields("", &spec.other, &mut found);
     check_selector("Selector", &spec.selector, &mut found);
     if spec.selector.is_empty() && !spec.kubernetes {
         let allowed = "expected at least one label that selects tasks";
@@ -109,7 +109,7 @@ fn check_ports(spec: &SelectorServiceSpec, found: &mut Findings) {
     let mut published = BTreeSet::new();
     for (index, port) in spec.ports.iter().enumerate() {
         let at = format!("Ports[{index}]");
-        check_known(&at, &port.other, found);
+        check_unknown_fields(&at, &port.other, found);
         check_port(format!("{at}.Port"), &PortRef::Number(port.port), found);
         if let Some(target) = &port.target {
             check_port(format!("{at}.Target"), target, found);
@@ -167,7 +167,7 @@ pub(super) fn check_port(field: String, port: &PortRef, found: &mut Findings) {
 }
 
 pub(super) fn check_selector(at: &str, selector: &LabelSelector, found: &mut Findings) {
-    check_known(at, &selector.other, found);
+    check_unknown_fields(at, &selector.other, found);
     let terms = selector.match_labels.len() + selector.match_expressions.len();
     found.at_most(at, terms, MAX_TERMS);
     for (key, value) in &selector.match_labels {
@@ -180,7 +180,7 @@ pub(super) fn check_selector(at: &str, selector: &LabelSelector, found: &mut Fin
     }
     for (index, term) in selector.match_expressions.iter().enumerate() {
         let at = format!("{at}.MatchExpressions[{index}]");
-        check_known(&at, &term.other, found);
+        check_unknown_fields(&at, &term.other, found);
         check_term(&at, &term.key, &term.values, found);
         found.at_most(&format!("{at}.Values"), term.values.len(), MAX_TERMS);
         if matches!(term.operator, Operator::In | Operator::NotIn) == term.values.is_empty() {

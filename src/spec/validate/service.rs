@@ -51,7 +51,7 @@ fn check(spec: &ServiceSpec) -> Findings {
         check_update_config("UpdateConfig", config, &mut found);
     }
     if let Some(config) = &spec.rollback_config {
-        found.leniently(|found| check_update_config("RollbackConfig", config, found));
+        found.as_warnings(|found| check_update_config("RollbackConfig", config, found));
     }
     if let Some(extension) = &spec.swarmr {
         check_extension(spec, extension, &mut found);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::extension::check_known;
+use super::extension::check_unknown_fields;
 use super::files::check_name;
 use super::pod::{LOCAL_NAME, is_local_name};
 use super::{Findings, is_name_char, quoted};
@@ -40,7 +40,7 @@ pub(super) fn check_task_volumes(spec: &ServiceSpec, found: &mut Findings) {
     for (index, volume) in spec.task_volumes().iter().enumerate() {
         let at = format!("Swarmr.TaskVolumes[{index}]");
         let name = &volume.name;
-        check_known(&at, &volume.other, found);
+        check_unknown_fields(&at, &volume.other, found);
         if !is_local_name(name) {
             found.name(format!("{at}.Name"), name, is_name_char, LOCAL_NAME);
         } else if !names.insert(name) {
@@ -73,7 +73,7 @@ fn check_files(volume: &TaskVolume, at: &str, found: &mut Findings) {
     let mut entries = Vec::new();
     for (index, file) in volume.files.iter().enumerate() {
         let at = format!("{at}.Files[{index}]");
-        check_known(&at, &file.other, found);
+        check_unknown_fields(&at, &file.other, found);
         check_value_ref(&format!("{at}.From"), &file.from, found);
         entries.push((at, file.path.as_str(), file.mode(), file.is_all_keys()));
     }
@@ -122,7 +122,7 @@ fn check_files(volume: &TaskVolume, at: &str, found: &mut Findings) {
 }
 
 pub(super) fn check_value_ref(at: &str, reference: &ValueRef, found: &mut Findings) {
-    check_known(at, &reference.other, found);
+    check_unknown_fields(at, &reference.other, found);
     let field = format!("{at}.Name");
     let name = &reference.name;
     if !reference.kubernetes {
@@ -168,7 +168,7 @@ pub(super) fn check_volume_mounts(
     targets.extend(container.spec.files().map(|it| it.path()));
     for (index, mount) in mounts.iter().enumerate() {
         let at = format!("{at}.VolumeMounts[{index}]");
-        check_known(&at, &mount.other, found);
+        check_unknown_fields(&at, &mount.other, found);
         let target = normalized(&mount.target);
         if !target.strip_prefix('/').is_some_and(is_inner_path) {
             let allowed = "expected an absolute path other than /, without .. components";

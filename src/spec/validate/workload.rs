@@ -1,6 +1,6 @@
 //! Validates the settings of services that were created from Kubernetes workloads.
 
-use super::extension::check_known;
+use super::extension::check_unknown_fields;
 use super::task_volumes::check_value_ref;
 use super::{Findings, is_name_char, quoted};
 use crate::extension::{ContainerOptions, PodField, VariableValue};
@@ -28,7 +28,7 @@ pub(super) fn check_workload(spec: &ServiceSpec, found: &mut Findings) {
     let Some(workload) = spec.workload() else {
         return reject_pod_settings(spec, found);
     };
-    check_known(FIELD, &workload.other, found);
+    check_unknown_fields(FIELD, &workload.other, found);
     if !has_fitting_mode(spec, workload) {
         let allowed = "the service's mode does not fit this kind of workload";
         found.add(
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_agent_cannot_do_is_rejected() {
+    fn settings_unsupported_by_agents_are_rejected() {
         for (pointer, value, field) in [
             (
                 "/Swarmr/Kubernetes/Kind",

@@ -5,7 +5,6 @@ mod conflicts;
 mod ports;
 mod prefix_set;
 pub(crate) mod routes;
-mod selector_ports;
 mod subnets;
 
 use std::collections::BTreeSet;
@@ -31,7 +30,7 @@ impl Network {
         if let Holder::Gateway(node) = holder
             && let Some(offset) = self.previous_gateway(node)
         {
-            self.hold_at(offset, holder);
+            self.allocate_at(offset, holder);
             return self.subnet.host(offset);
         }
         let pool = self.pool();
@@ -42,7 +41,7 @@ impl Network {
                 continue;
             }
             let address = self.subnet.host(offset)?;
-            self.hold_at(offset, holder);
+            self.allocate_at(offset, holder);
             self.next_offset = offset + 1;
             return Some(address);
         }
@@ -50,7 +49,7 @@ impl Network {
     }
 
     /// Allocates the free address at `offset`.
-    pub(crate) fn hold_at(&mut self, offset: u32, holder: Holder) {
+    pub(crate) fn allocate_at(&mut self, offset: u32, holder: Holder) {
         self.held.insert(offset, holder);
         if self.former_gateways.contains_key(&offset) {
             self.former_gateways.remove(&offset);
@@ -125,13 +124,13 @@ impl State {
         previous: &Endpoint,
     ) -> Result<Endpoint, Rejected> {
         let ports = self.allocate_ports(service, spec, &previous.ports)?;
-        let wanted: BTreeSet<NetworkId> = if spec.wants_vip() {
+        let desired: BTreeSet<NetworkId> = if spec.wants_vip() {
             self.networks_of(spec).into_iter().collect()
         } else {
             BTreeSet::new()
         };
         // Check that every network has a free address before changing anything.
-        for id in &wanted {
+        for id in &desired {
             if previous.virtual_addresses.contains_key(id) {
                 continue;
             }
@@ -148,12 +147,12 @@ impl State {
         }
         let mut virtual_addresses = previous.virtual_addresses.clone();
         for (id, address) in &previous.virtual_addresses {
-            if !wanted.contains(id) {
+            if !desired.contains(id) {
                 virtual_addresses.remove(id);
                 self.change_network(*id, |network| network.release(*address));
             }
         }
-        for id in wanted {
+        for id in desired {
             if virtual_addresses.contains_key(&id) {
                 continue;
             }
@@ -228,17 +227,17 @@ impl State {
             let Some(network) = self.networks.get(id) else {
                 continue;
             };
-            let wanted = self.participants(network);
+            let desired = self.participants(network);
             let have: BTreeSet<NodeId> = network.gateways().map(|(node, _)| node).collect();
-            if have == wanted {
+            if have == desired {
                 continue;
             }
             let level = self.level();
             self.change_network(*id, |network| {
-                for node in have.difference(&wanted) {
+                for node in have.difference(&desired) {
                     network.release_gateway(*node, level);
                 }
-                for node in wanted.difference(&have) {
+                for node in desired.difference(&have) {
                     network.hold(Holder::Gateway(*node));
                 }
             });

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::network::TUNNEL_PORT;
+use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 use swarmr_spec::{ServiceId, ServiceSpec};
 
-use super::selector_ports::port_in_use;
 use crate::State;
 use crate::objects::rejected::Rejected;
+use crate::objects::selector::SelectorService;
 
 /// The range for services that request any free port, the same as Docker's.
 pub(super) const DYNAMIC_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
@@ -64,27 +65,27 @@ impl State {
     /// host mode. The conflict with the lowest service ID is reported, as in earlier releases,
     /// because the rejection is hashed into the audit log.
     fn check_port_conflicts(&self, service: ServiceId, spec: &ServiceSpec) -> Result<(), Rejected> {
-        let mut wanted: BTreeMap<(Protocol, u16), Vec<&PortConfig>> = BTreeMap::new();
+        let mut desired: BTreeMap<(Protocol, u16), Vec<&PortConfig>> = BTreeMap::new();
         for port in fixed_ports(spec) {
             let key = (port.protocol, port.published_port);
             if let Some(by) = self.selector_publishing(key.0, key.1) {
                 return Err(port_in_use(key.0, key.1, &by));
             }
-            wanted.entry(key).or_default().push(port);
+            desired.entry(key).or_default().push(port);
         }
-        let others: BTreeSet<ServiceId> = wanted
+        let others: BTreeSet<ServiceId> = desired
             .keys()
             .flat_map(|(protocol, number)| self.service_index.publishers(*protocol, *number))
             .filter(|id| *id != service)
             .collect();
         for other in others.iter().filter_map(|id| self.services.get(id)) {
             for port in &other.endpoint.ports {
-                let same = wanted.get(&(port.protocol, port.published_port));
-                let conflict = same.into_iter().flatten().find_map(|wanted| {
-                    let meshed = wanted.publish_mode == PublishMode::Ingress
+                let same = desired.get(&(port.protocol, port.published_port));
+                let conflict = same.into_iter().flatten().find_map(|desired| {
+                    let meshed = desired.publish_mode == PublishMode::Ingress
                         || port.publish_mode == PublishMode::Ingress;
                     let theirs = meshed.then(|| other.spec.bindings(port))?;
-                    let mut ours = spec.bindings(wanted).into_iter();
+                    let mut ours = spec.bindings(desired).into_iter();
                     ours.find(|ours| theirs.iter().any(|theirs| theirs.overlaps(ours)))
                 });
                 if let Some(port) = conflict {
@@ -122,5 +123,90 @@ impl State {
             }
             Protocol::Tcp | Protocol::Udp | Protocol::Sctp => None,
         }
+    }
+}
+
+impl State {
+    /// Returns the published port for each port of `spec`. A port that asks for any number keeps the
+    /// one that it has in `former`.
+    pub(crate) fn allocate_selector_ports(
+        &self,
+        spec: &SelectorServiceSpec,
+        previous: Option<&SelectorService>,
+    ) -> Result<Vec<Option<u16>>, Rejected> {
+        let name = spec.name.as_str();
+        let held: BTreeSet<_> = previous
+            .iter()
+            .flat_map(|it| it.published_ports())
+            .collect();
+        // What it already holds is accepted, so that a conflict that an automatic rollback left does
+        // not block a change of the selector.
+        let user = |protocol, number| {
+            if held.contains(&(protocol, number)) {
+                None
+            } else {
+                self.port_user(protocol, number)
+            }
+        };
+        let mut own = BTreeSet::new();
+        for port in &spec.ports {
+            let Some(number) = port.published.filter(|it| *it != 0) else {
+                continue;
+            };
+            let by = if own.insert((port.protocol, number)) {
+                user(port.protocol, number)
+            } else {
+                Some(format!("another port of selector service {name}"))
+            };
+            if let Some(by) = by {
+                return Err(port_in_use(port.protocol, number, &by));
+            }
+        }
+        let mut published = Vec::with_capacity(spec.ports.len());
+        for port in &spec.ports {
+            if port.published != Some(0) {
+                published.push(port.published);
+                continue;
+            }
+            let had = previous
+                .iter()
+                .flat_map(|it| it.spec.ports.iter().zip(&it.published));
+            let had = had.filter(|(it, _)| (it.protocol, it.port) == (port.protocol, port.port));
+            let mut candidates = had.filter_map(|(_, number)| *number).chain(DYNAMIC_PORTS);
+            let number = candidates
+                .find(|it| {
+                    !own.contains(&(port.protocol, *it)) && user(port.protocol, *it).is_none()
+                })
+                .ok_or_else(|| Rejected::PortsExhausted {
+                    protocol: port.protocol.to_string(),
+                })?;
+            own.insert((port.protocol, number));
+            published.push(Some(number));
+        }
+        Ok(published)
+    }
+
+    /// Describes the service, the selector service or the proxy that holds a port.
+    pub fn port_user(&self, protocol: Protocol, port: u16) -> Option<String> {
+        let is_proxy = protocol == Protocol::Tcp && self.held_proxy_ports().contains(&port);
+        let mut services = self.service_index.publishers(protocol, port);
+        let service = services.find_map(|id| self.service(id));
+        (service.map(|it| format!("service {}", it.name())))
+            .or_else(|| self.selector_publishing(protocol, port))
+            .or_else(|| is_proxy.then(|| "the proxy, which serves the routes".to_owned()))
+    }
+
+    /// Like [`Self::port_user`], but only for selector services.
+    pub(super) fn selector_publishing(&self, protocol: Protocol, port: u16) -> Option<String> {
+        let name = self.selector_index.publisher(protocol, port)?;
+        Some(format!("selector service {name}"))
+    }
+}
+
+pub(super) fn port_in_use(protocol: Protocol, port: u16, by: &str) -> Rejected {
+    Rejected::Conflict {
+        problem: format!(
+            "port {port}/{protocol} is already in use by {by}; choose another published port"
+        ),
     }
 }

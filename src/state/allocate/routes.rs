@@ -213,8 +213,8 @@ impl State {
             return Ok(());
         };
         let present = ports_of(cluster.spec.routing());
-        let wanted = ports_of(spec.routing()).into_iter();
-        let found = wanted.filter(|it| !present.contains(it)).find_map(|port| {
+        let desired = ports_of(spec.routing()).into_iter();
+        let found = desired.filter(|it| !present.contains(it)).find_map(|port| {
             let user = match self.selector_publishing(Protocol::Tcp, port) {
                 Some(selector) => selector,
                 None => format!("service {}", self.tcp_publishers(port).next()?.name()),

@@ -36,7 +36,7 @@ impl State {
         })?;
         let used = self.used_ranges();
         let subnet = match spec.subnet_asked(false) {
-            Some(asked) => self.requested_subnet(asked)?,
+            Some(requested) => self.requested_subnet(requested)?,
             None => self.free_subnet(&used)?,
         };
         let subnet6 = if spec.enable_ipv6 {
@@ -68,7 +68,7 @@ impl State {
             problem,
         };
         let subnet6 = match spec.subnet_asked(true) {
-            Some(asked) => asked
+            Some(requested) => requested
                 .parse::<Subnet6>()
                 .map_err(|error| invalid(error.to_string()))?,
             None => self.unique_local(vni),

@@ -29,8 +29,8 @@ impl State {
                 version: made.meta.version,
             });
         }
-        let has_it = |client: &Arc<Client>| client.name == name && client.expires_at > at;
-        if self.clients.values().any(has_it) {
+        let holds_name = |client: &Arc<Client>| client.name == name && client.expires_at > at;
+        if self.clients.values().any(holds_name) {
             return Err(Rejected::NameTaken {
                 kind: Kind::Client,
                 name,

@@ -65,7 +65,7 @@ impl State {
         check_version(Kind::Cluster, "default", current..=current, version)?;
         self.check_routing_settings(&spec)?;
         let cluster = Arc::make_mut(self.cluster.as_mut().ok_or(Rejected::NoCluster)?);
-        let life = cluster.certificate_life();
+        let lifetime = cluster.certificate_life();
         if cluster.spec.denies_task_host_access() != spec.denies_task_host_access()
             || cluster.spec.volume_retention() != spec.volume_retention()
             || cluster.spec.default_log_driver() != spec.default_log_driver()
@@ -75,7 +75,7 @@ impl State {
             self.touched.everything(index);
         }
         cluster.spec = spec;
-        if cluster.certificate_life() != life && cluster.level >= ClusterVersion::SECOND {
+        if cluster.certificate_life() != lifetime && cluster.level >= ClusterVersion::SECOND {
             cluster.certificates_since = index;
             self.touched.everything(index);
         }

@@ -100,11 +100,12 @@ impl State {
             return Ok(());
         }
         let matters = |document: &&Arc<Document>| {
-            let place = document.key.namespace.as_str();
-            let is_in = |namespaces: &[&str]| place.is_empty() || namespaces.contains(&place);
+            let namespace = document.key.namespace.as_str();
+            let is_in =
+                |namespaces: &[&str]| namespace.is_empty() || namespaces.contains(&namespace);
             let is_role = ROLES.contains(&document.key.resource.as_str());
             (is_role && !bindings.is_empty() && is_in(&bindings))
-                || (!accounts.is_empty() && (is_in(&accounts) || self.binds_outsiders(place)))
+                || (!accounts.is_empty() && (is_in(&accounts) || self.binds_outsiders(namespace)))
         };
         let resources = ROLES.into_iter().chain(BINDINGS);
         let written = resources.filter(|it| self.documents_written(it) > seen);

@@ -20,13 +20,13 @@ impl State {
             self.index_node(node);
         }
         self.rebuild_volume_index();
-        self.keeping_near = self
+        self.affinity_services = self
             .services
             .values()
             .filter(|service| service.keeps_near())
             .map(|service| service.id)
             .collect();
-        self.keeping_apart = self
+        self.anti_affinity_services = self
             .services
             .values()
             .filter(|service| service.keeps_apart())

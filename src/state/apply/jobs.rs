@@ -22,7 +22,7 @@ impl State {
         id: ServiceId,
         request: RequestId,
     ) -> Applied {
-        let service = self.known_service(id)?;
+        let service = self.require_service(id)?;
         let mut service = Service::clone(service);
         let completed = completed_by_run(self.tasks_of(id));
         let name = service.name().to_owned();
@@ -36,16 +36,16 @@ impl State {
             });
         }
         let live: Vec<u64> = job.live_runs().map(|run| run.number).collect();
-        let goes_on = |run| Rejected::RunGoesOn {
+        let still_running = |run| Rejected::RunGoesOn {
             name: name.clone(),
             run,
         };
         match (service.spec.schedule(), live.as_slice()) {
             (_, []) => {}
             (Some(schedule), [oldest, ..]) => match schedule.concurrency {
-                Concurrency::Forbid => return Err(goes_on(*oldest)),
+                Concurrency::Forbid => return Err(still_running(*oldest)),
                 Concurrency::Allow if live.len() as u64 >= Schedule::MOST_AT_ONCE => {
-                    return Err(goes_on(*oldest));
+                    return Err(still_running(*oldest));
                 }
                 Concurrency::Allow => {}
                 Concurrency::Replace => job.replace_live_runs(at, &completed),
@@ -98,7 +98,7 @@ impl State {
 
 /// Updates a job's runs after a spec change. A job without a schedule runs again if the change
 /// replaces its tasks.
-pub(super) fn respecified(
+pub(super) fn apply_spec_change(
     service: &mut Service,
     old: &ServiceSpec,
     redeploys: bool,

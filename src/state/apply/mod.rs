@@ -243,8 +243,8 @@ impl State {
             }
             Op::CreateWebhook { name, want } => self.create_webhook(index, at, name, want),
             Op::RemoveWebhook { name } => self.remove_webhook(&name),
-            Op::NoteDeliveries(news) => self.note_deliveries(news),
-            Op::NodeShutsDown { node, limit } => self.node_shuts_down(index, at, node, limit),
+            Op::NoteDeliveries(news) => self.record_deliveries(news),
+            Op::NodeShutsDown { node, limit } => self.record_node_shutdown(index, at, node, limit),
             Op::CreateLocalNetwork { id, spec } => self.create_local_network(index, at, id, *spec),
             Op::ReserveAttachment { node, request } => {
                 self.reserve_attachment(index, node, &request)

@@ -79,16 +79,18 @@ impl State {
         let mut users = self.objects_with_prefix(name, |_| true);
         let clients = self.clients().filter(|it| it.expires_at > at);
         let clients = clients.map(|it| (Kind::Client, &it.name, &it.namespaces));
-        let people = self
+        let users_with_role = self
             .users()
             .map(|it| (Kind::User, &it.name, &it.namespaces));
-        let granted = clients.chain(people).filter(|it| it.2.0.contains_key(name));
+        let granted = clients
+            .chain(users_with_role)
+            .filter(|it| it.2.0.contains_key(name));
         users.extend(granted.map(|(kind, name, _)| format!("{kind} {name}")));
         if !users.is_empty() {
             return Err(Rejected::InUse {
                 kind: Kind::Namespace,
                 name: name.to_owned(),
-                by: listed(&users),
+                by: format_list(&users),
             });
         }
         self.namespaces.remove(name);
@@ -128,7 +130,7 @@ impl State {
                 problem: format!(
                     "namespace {name} cannot be created, because names that begin with {name}_ are \
                      in use: {}; remove them, or choose another name",
-                    listed(&found)
+                    format_list(&found)
                 ),
             })
         }
@@ -230,7 +232,7 @@ fn has_prefix(name: &str, namespace: &str) -> bool {
     prefix_of(name).is_some_and(|prefix| prefix == namespace)
 }
 
-fn listed(objects: &[String]) -> String {
+fn format_list(objects: &[String]) -> String {
     let (first, rest) = objects.split_at(objects.len().min(LISTED_MAX));
     match rest.len() {
         0 => first.join(", "),

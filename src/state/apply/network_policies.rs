@@ -52,7 +52,7 @@ impl State {
 
     /// Rejects a spec under which a policy would select tasks that it cannot restrict.
     pub(super) fn check_policies(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejected> {
-        let policies = self.policies_beside(&spec.name).map(|it| &it.spec);
+        let policies = self.policies_in_namespace_of(&spec.name).map(|it| &it.spec);
         let policies: Vec<&NetworkPolicySpec> = policies.collect();
         if policies.is_empty() {
             Ok(())

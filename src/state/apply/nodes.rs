@@ -171,12 +171,12 @@ impl State {
         &mut self,
         index: u64,
         at: Timestamp,
-        news: Vec<NodeObservation>,
+        observations: Vec<NodeObservation>,
     ) -> Applied {
-        let mut seen = Vec::with_capacity(news.len());
+        let mut seen = Vec::with_capacity(observations.len());
         let follows_addresses = self.level() >= ClusterVersion::THIRD;
         let follows_engines = self.level() >= ClusterVersion::FOURTH;
-        for observation in news {
+        for observation in observations {
             let Some(node) = self.nodes.get_mut(&observation.node) else {
                 continue;
             };
@@ -275,7 +275,7 @@ impl State {
 
     /// Records that a node's host is shutting down, with a deadline of `limit` from now. A repeated
     /// report does not extend the deadline.
-    pub(super) fn node_shuts_down(
+    pub(super) fn record_node_shutdown(
         &mut self,
         index: u64,
         at: Timestamp,
@@ -343,7 +343,7 @@ impl State {
             |service: &Service| matches!(service.spec.mode, Mode::Global(_) | Mode::GlobalJob(_));
         let concerned: BTreeSet<ServiceId> = nodes
             .iter()
-            .flat_map(|(node, before)| self.concerned_on(*node, before.as_deref()))
+            .flat_map(|(node, before)| self.affected_services_on(*node, before.as_deref()))
             .chain(self.services_waiting_for_nodes())
             .chain(self.services_leaving_nodes())
             .chain(self.balanced.iter().copied())
@@ -366,7 +366,7 @@ impl State {
     /// Returns the services with tasks on node `id` that must be reconciled after the node changed.
     /// If only the node's labels changed and its taints did not, omits the services whose constraints
     /// evaluate as before.
-    fn concerned_on(&self, id: NodeId, before: Option<&Node>) -> BTreeSet<ServiceId> {
+    fn affected_services_on(&self, id: NodeId, before: Option<&Node>) -> BTreeSet<ServiceId> {
         let here: BTreeSet<ServiceId> = self.tasks_on(id).map(|task| task.service).collect();
         let (Some(before), Some(after)) = (before, self.nodes.get(&id)) else {
             return here;

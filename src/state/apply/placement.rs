@@ -23,7 +23,7 @@ pub(super) struct TaskRequirements {
 }
 
 impl TaskRequirements {
-    pub(super) fn are_of(&self, service: ServiceId, spec_version: u64) -> bool {
+    pub(super) fn is_for_spec(&self, service: ServiceId, spec_version: u64) -> bool {
         (self.service.id, self.spec_version) == (service, spec_version)
     }
 
@@ -59,7 +59,7 @@ impl State {
         service: ServiceId,
         spec_version: u64,
     ) {
-        if (requirements.as_ref()).is_some_and(|it| it.are_of(service, spec_version)) {
+        if (requirements.as_ref()).is_some_and(|it| it.is_for_spec(service, spec_version)) {
             return;
         }
         *requirements = self.services.get(&service).and_then(|service| {

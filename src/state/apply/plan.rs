@@ -49,7 +49,7 @@ impl State {
         requirements: &TaskRequirements,
     ) -> u64 {
         let belongs = |change: &Change| match change {
-            Change::CreateTask(new) => requirements.are_of(new.service, new.spec_version),
+            Change::CreateTask(new) => requirements.is_for_spec(new.service, new.spec_version),
             _ => false,
         };
         let mut tasks = Vec::new();
@@ -225,8 +225,8 @@ impl State {
             let job = requirements.service.job.as_ref();
             job.is_none_or(|job| !job.is_live(run))
         });
-        let wanted = new.desired <= DesiredState::Running;
-        !run_is_over && wanted && self.tasks.may_be_called(new.id, new.service)
+        let is_desired = new.desired <= DesiredState::Running;
+        !run_is_over && is_desired && self.tasks.is_valid_new_id(new.id, new.service)
     }
 
     /// Builds a task and allocates its resources. The caller must insert it into the task table.

@@ -81,13 +81,13 @@ impl State {
     /// Removes a node from the managers that still have to be notified. Returns whether it was
     /// listed.
     pub(super) fn forget_former_manager(&mut self, id: NodeId) -> bool {
-        let is_it = |it: &FormerManager| it.node == id;
+        let matches_id = |it: &FormerManager| it.node == id;
         let cluster = self.cluster.as_mut();
-        let Some(cluster) = cluster.filter(|it| it.former_managers.iter().any(is_it)) else {
+        let Some(cluster) = cluster.filter(|it| it.former_managers.iter().any(matches_id)) else {
             return false;
         };
         let cluster = Arc::make_mut(cluster);
-        cluster.former_managers.retain(|it| !is_it(it));
+        cluster.former_managers.retain(|it| !matches_id(it));
         true
     }
 }

@@ -22,14 +22,16 @@ impl State {
             let Some(task) = own.filter(|task| task.node == Some(report.node)) else {
                 continue;
             };
-            let is_news = match report.state.cmp(&task.status.state) {
+            let is_change = match report.state.cmp(&task.status.state) {
                 Ordering::Greater => true,
                 Ordering::Equal => is_newer(task, &report),
                 // An agent that lost its records starts over, while the task's readiness still changes.
                 Ordering::Less => !task.has_ended() && report.sequence() > sequence(task),
             };
-            if is_news {
-                self.change_task(index, at, report.task, |task| take_report(task, at, report));
+            if is_change {
+                self.change_task(index, at, report.task, |task| {
+                    apply_report(task, at, report)
+                });
             }
         }
         Ok(Reply::Done)
@@ -56,7 +58,7 @@ fn differs(task: &Task, report: &TaskReport) -> bool {
         || task.status.message != report.message
 }
 
-fn take_report(task: &mut Task, at: Timestamp, report: TaskReport) {
+fn apply_report(task: &mut Task, at: Timestamp, report: TaskReport) {
     let was_ready = task.is_ready();
     let is_outdated = report.state <= TaskState::Running
         && report

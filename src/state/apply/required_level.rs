@@ -58,7 +58,7 @@ impl State {
             return Err(Rejected::LevelTooLow {
                 needs,
                 level,
-                why: self.why_below(needs),
+                why: self.describe_level_blocker(needs),
             });
         }
         let (name, known) = match op {
@@ -99,7 +99,7 @@ impl State {
     }
 
     /// Describes what keeps the cluster below `needs`, and how to fix it.
-    fn why_below(&self, needs: ClusterVersion) -> String {
+    fn describe_level_blocker(&self, needs: ClusterVersion) -> String {
         let named = |is_meant: fn(&Node, ClusterVersion) -> bool| {
             let managers = self.managers().filter(|node| is_meant(node, needs));
             let names: Vec<&str> = managers.map(|node| node.name_text()).collect();

@@ -34,7 +34,7 @@ impl State {
         id: ServiceId,
         version: u64,
     ) -> Applied {
-        let service = self.known_service(id)?;
+        let service = self.require_service(id)?;
         check_version(
             Kind::Service,
             service.name(),
@@ -67,7 +67,7 @@ impl State {
         spec_version: u64,
         revision: u64,
     ) -> Applied {
-        let service = self.known_service(id)?;
+        let service = self.require_service(id)?;
         let back = Rollback {
             to: Previous { spec, spec_version },
             previous: Some(present(service)),
@@ -86,7 +86,7 @@ impl State {
         id: ServiceId,
         message: &str,
     ) -> Applied {
-        let service = self.known_service(id)?;
+        let service = self.require_service(id)?;
         let to = service
             .rollback_target()
             .ok_or_else(|| no_previous(service))?;
@@ -109,7 +109,7 @@ impl State {
         spec_version: u64,
         reason: &str,
     ) -> Applied {
-        let service = self.known_service(id)?;
+        let service = self.require_service(id)?;
         let is_updating = service.rollout.as_ref().is_some_and(Rollout::is_update);
         if is_updating && service.spec_version == spec_version {
             self.roll_back_or_pause(index, at, id, &format!("update rolled back: {reason}"));
@@ -132,7 +132,7 @@ impl State {
         if service.rollout.as_ref().is_some_and(Rollout::is_unfinished) {
             return self.has_passed_monitor(service, now).then_some(true);
         }
-        let wanted = || self.tasks_of(service.id).filter(|task| task.is_wanted());
+        let desired = || self.tasks_of(service.id).filter(|task| task.is_wanted());
         let keeps_failing = |task: &Task| {
             task.restarts.streak >= 2
                 && task
@@ -142,10 +142,10 @@ impl State {
         // An update that tolerates failures can complete while old tasks still serve.
         let had_failures = service.rollout.as_ref().is_some_and(|it| it.failures > 0);
         let is_current = |task: &Task| !had_failures || task.spec_version == service.spec_version;
-        if wanted().any(|task| task.is_serving() && is_current(task) && !keeps_failing(task)) {
+        if desired().any(|task| task.is_serving() && is_current(task) && !keeps_failing(task)) {
             Some(true)
         } else {
-            wanted().any(|task| keeps_failing(task)).then_some(false)
+            desired().any(|task| keeps_failing(task)).then_some(false)
         }
     }
 
@@ -160,7 +160,7 @@ impl State {
                     .running_since
                     .is_some_and(|since| since + monitor <= now)
         };
-        let mut wanted = self
+        let mut desired = self
             .tasks_of(service.id)
             .filter(|task| task.is_wanted())
             .peekable();
@@ -168,8 +168,8 @@ impl State {
             .rollout
             .as_ref()
             .is_some_and(|it| it.failures == 0 && it.state.is_active())
-            && wanted.peek().is_some()
-            && wanted.all(has_passed)
+            && desired.peek().is_some()
+            && desired.all(has_passed)
     }
 
     fn begin_rollback(
@@ -179,7 +179,7 @@ impl State {
         id: ServiceId,
         back: Rollback<'_>,
     ) -> Applied {
-        let service = self.known_service(id)?.clone();
+        let service = self.require_service(id)?.clone();
         // The old spec's networks and files may have been removed, which makes the rollback
         // impossible.
         self.check_networks(&back.to.spec)?;
@@ -201,7 +201,7 @@ impl State {
         }
         let redeploys = service.spec_version != spec_version;
         let mut spec = back.to.spec;
-        service.scaling = service.returned(&mut spec, index);
+        service.scaling = service.scaling_after_rollback(&mut spec, index);
         let old = std::mem::replace(&mut service.spec, spec);
         service.spec_version = spec_version;
         service.previous = back.previous;
@@ -220,7 +220,7 @@ impl State {
             service.rollout = Some(rollback.follows(service.rollout.as_ref()));
         }
         let completed = completed_by_run(self.tasks_of(id));
-        jobs::respecified(&mut service, &old, redeploys, &completed, at);
+        jobs::apply_spec_change(&mut service, &old, redeploys, &completed, at);
         service.meta.write(index, at);
         service.spec_written = index;
         self.put_service(index, service);

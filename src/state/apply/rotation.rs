@@ -20,7 +20,7 @@ use crate::{DocumentContent, State, token_key_document};
 /// How long a node that was removed before a root rotation stays revoked after the rotation ends.
 /// Its certificates are all signed by the old root, and this delay gives the remaining nodes time
 /// to stop trusting that root.
-const LINGER: Nanos = Nanos::from_secs(3_600);
+const REVOCATION_GRACE: Nanos = Nanos::from_secs(3_600);
 
 impl State {
     pub(super) fn change_root(
@@ -72,12 +72,12 @@ impl State {
         since: u64,
         digest: &str,
     ) -> Applied {
-        let can_go = self.former_root_can_go(at);
+        let is_removable = self.former_root_can_go(at);
         let cluster = self.cluster.as_mut().ok_or(Rejected::NoCluster)?;
         let current = cluster.rotation.as_ref().map(|it| it.since);
         // The rotation has already ended or was superseded, or a node has joined that still uses
         // the old root.
-        if current != Some(since) || !can_go {
+        if current != Some(since) || !is_removable {
             return Ok(Reply::Done);
         }
         let cluster = Arc::make_mut(cluster);
@@ -107,7 +107,7 @@ impl State {
             // the rotation began may hold a certificate signed by the new root or, if it was a
             // manager, the new root's key.
             if revocation.removed_at < rotation.began_at {
-                revocation.until = revocation.until.min(at + LINGER);
+                revocation.until = revocation.until.min(at + REVOCATION_GRACE);
             }
         }
         cluster.meta.write(index, at);

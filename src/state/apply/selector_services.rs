@@ -45,8 +45,8 @@ impl State {
         let had = previous
             .as_ref()
             .map_or(0, |it| it.published_ports().count());
-        let wanted = spec.ports.iter().filter(|it| it.published.is_some());
-        let more = wanted.count().saturating_sub(had);
+        let requested_ports = spec.ports.iter().filter(|it| it.published.is_some());
+        let more = requested_ports.count().saturating_sub(had);
         self.check_quota(name, QuotaResource::PublishedPorts, more)?;
         let published = self.allocate_selector_ports(&spec, previous.as_deref())?;
         if !spec.kubernetes {
@@ -136,7 +136,7 @@ impl State {
             return Ok(None);
         }
         if let Some(offset) = requested {
-            self.change_network(network.id, |it| it.hold_at(offset, Holder::Selector));
+            self.change_network(network.id, |it| it.allocate_at(offset, Holder::Selector));
             return Ok(spec.address);
         }
         let held = self.change_network(network.id, |it| it.hold(Holder::Selector));

@@ -20,7 +20,7 @@ impl State {
         id: ServiceId,
         steer: ServiceAction,
     ) -> Applied {
-        let service = self.known_service(id)?;
+        let service = self.require_service(id)?;
         if let ServiceAction::RollBackTo { revision } = steer {
             return self.roll_back_to(index, at, id, revision);
         }
@@ -75,7 +75,7 @@ impl State {
     }
 }
 
-fn not_now(service: &Service, problem: &str) -> Rejected {
+fn invalid_action(service: &Service, problem: &str) -> Rejected {
     Rejected::NotNow {
         name: service.name().to_owned(),
         problem: problem.to_owned(),
@@ -84,7 +84,7 @@ fn not_now(service: &Service, problem: &str) -> Rejected {
 
 /// Promotes the update past step `from`. Does nothing if that step has already been passed.
 fn promote(service: &mut Service, from: u64, to_the_end: bool) -> Result<bool, Rejected> {
-    let refusal = not_now(
+    let refusal = invalid_action(
         service,
         "its update does not wait for a promotion; swarmr service inspect --pretty shows what it does",
     );
@@ -105,7 +105,7 @@ fn promote(service: &mut Service, from: u64, to_the_end: bool) -> Result<bool, R
 }
 
 fn pause(service: &mut Service) -> Result<bool, Rejected> {
-    let refusal = not_now(service, "no update is in progress that could be paused");
+    let refusal = invalid_action(service, "no update is in progress that could be paused");
     let Some(rollout) = service.rollout.as_mut().filter(|it| it.is_unfinished()) else {
         return Err(refusal);
     };
@@ -125,7 +125,7 @@ fn pause(service: &mut Service) -> Result<bool, Rejected> {
 /// Resumes a paused rollout. Resets its failure count and progress deadlines, unless it was paused
 /// by a user instead of by failures.
 fn resume(service: &mut Service, at: Timestamp) -> Result<bool, Rejected> {
-    let refusal = not_now(
+    let refusal = invalid_action(
         service,
         "no update is paused; one that waits for a promotion goes on by swarmr service promote",
     );
@@ -164,19 +164,19 @@ fn restart(service: &mut Service, index: u64, at: Timestamp, seen: u64) -> Resul
         Mode::ReplicatedJob(_) | Mode::GlobalJob(_)
     );
     if is_job {
-        return Err(not_now(
+        return Err(invalid_action(
             service,
             "jobs do not roll, so they are not restarted",
         ));
     }
     if service.stopped {
-        return Err(not_now(
+        return Err(invalid_action(
             service,
             "it is stopped; swarmr service start starts it",
         ));
     }
     if service.rollout.as_ref().is_some_and(Rollout::is_unfinished) {
-        return Err(not_now(
+        return Err(invalid_action(
             service,
             "an update of it is not finished; wait for it, or return with swarmr service rollback",
         ));
@@ -212,7 +212,7 @@ fn stop(service: &mut Service) -> Result<bool, Rejected> {
         Mode::ReplicatedJob(_) | Mode::GlobalJob(_)
     );
     if is_job && !service.spec.semantics().suspends_jobs {
-        return Err(not_now(
+        return Err(invalid_action(
             service,
             "jobs end by themselves; remove it instead",
         ));
@@ -241,7 +241,7 @@ fn start(service: &mut Service, at: Timestamp) -> bool {
 
 impl State {
     fn roll_back_to(&mut self, index: u64, at: Timestamp, id: ServiceId, number: u64) -> Applied {
-        let service = self.known_service(id)?;
+        let service = self.require_service(id)?;
         let revision = service
             .revision_at(number)
             .ok_or_else(|| Rejected::NoSuchRevision {
@@ -252,7 +252,7 @@ impl State {
             return Ok(Reply::Done);
         }
         if service.revision() == number {
-            return Err(not_now(
+            return Err(invalid_action(
                 service,
                 &format!("it is at revision {number} already"),
             ));

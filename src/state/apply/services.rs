@@ -92,7 +92,7 @@ impl State {
         version: u64,
         mut spec: ServiceSpec,
     ) -> Applied {
-        let service = self.known_service(id)?.clone();
+        let service = self.require_service(id)?.clone();
         check_version(
             Kind::Service,
             service.name(),
@@ -163,7 +163,7 @@ impl State {
                 Some(update.follows(service.rollout.as_ref().filter(|_| keeps_target)));
         }
         let completed = completed_by_run(self.tasks_of(id));
-        jobs::respecified(&mut service, &old, redeploys, &completed, at);
+        jobs::apply_spec_change(&mut service, &old, redeploys, &completed, at);
         service
             .specs
             .insert(service.spec_version, service.spec.clone());
@@ -193,14 +193,14 @@ impl State {
             .ok_or_else(|| not_found(Kind::Service, &id))?;
         self.service_names.remove(&service.spec.name);
         self.index_service(id, Some(&service));
-        self.keeping_apart.remove(&id);
+        self.anti_affinity_services.remove(&id);
         self.index_dependencies(id, Some(&service.spec));
         self.index_balance(id);
         let dependents: Vec<ServiceId> = self.dependents_of(service.name()).collect();
         for dependent in dependents {
             self.touched.service(dependent, index);
         }
-        self.keeping_near.remove(&id);
+        self.affinity_services.remove(&id);
         for (network, address) in &service.endpoint.virtual_addresses {
             self.change_network(*network, |network| network.release(*address));
         }
@@ -228,7 +228,7 @@ impl State {
         Ok(Reply::Done)
     }
 
-    pub(super) fn known_service(&self, id: ServiceId) -> Result<&Arc<Service>, Rejected> {
+    pub(super) fn require_service(&self, id: ServiceId) -> Result<&Arc<Service>, Rejected> {
         let service = self.services.get(&id);
         service.ok_or_else(|| not_found(Kind::Service, &id))
     }
@@ -267,14 +267,14 @@ impl State {
             )
             .collect();
         if service.keeps_apart() {
-            self.keeping_apart.insert(id);
+            self.anti_affinity_services.insert(id);
         } else {
-            self.keeping_apart.remove(&id);
+            self.anti_affinity_services.remove(&id);
         }
         if service.keeps_near() {
-            self.keeping_near.insert(id);
+            self.affinity_services.insert(id);
         } else {
-            self.keeping_near.remove(&id);
+            self.affinity_services.remove(&id);
         }
         let service = Arc::new(service);
         let previous = self.services.insert(id, service.clone());
@@ -309,8 +309,8 @@ impl State {
         };
         // A task needs up to two addresses: its own, and a gateway for its node.
         let is_exhausted = |id: &NetworkId| self.network(*id).is_some_and(|it| it.free() < 2);
-        let has_affinity_rules = !self.keeping_apart.is_empty()
-            || !self.keeping_near.is_empty()
+        let has_affinity_rules = !self.anti_affinity_services.is_empty()
+            || !self.affinity_services.is_empty()
             || previous.is_some_and(Service::keeps_apart);
         changes_endpoint
             || networks.iter().any(is_exhausted)

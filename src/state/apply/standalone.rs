@@ -188,7 +188,7 @@ impl State {
         let network = Arc::make_mut(network);
         let address = match offset {
             Some(offset) => {
-                network.hold_at(offset, holder);
+                network.allocate_at(offset, holder);
                 fixed
             }
             None => network.hold(holder),

@@ -21,8 +21,8 @@ impl State {
         if cluster.tokens.iter().any(|known| known.id == token.id) {
             return Ok(Reply::Written { version: index });
         }
-        let good = |known: &&Arc<JoinToken>| known.problem(at).is_none();
-        if cluster.tokens.iter().filter(good).count() >= TOKENS_MAX {
+        let is_valid = |known: &&Arc<JoinToken>| known.problem(at).is_none();
+        if cluster.tokens.iter().filter(is_valid).count() >= TOKENS_MAX {
             return Err(Rejected::Invalid {
                 field: "token".to_owned(),
                 problem: format!("there are {TOKENS_MAX} that are good: remove some first"),

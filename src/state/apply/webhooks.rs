@@ -64,8 +64,8 @@ impl State {
 
     /// Records delivery progress. It never moves backwards, so a webhook that was recreated in the
     /// meantime starts at its creation time.
-    pub(super) fn note_deliveries(&mut self, news: Vec<(String, Delivered)>) -> Applied {
-        for (name, progress) in news {
+    pub(super) fn record_deliveries(&mut self, deliveries: Vec<(String, Delivered)>) -> Applied {
+        for (name, progress) in deliveries {
             if let Some(webhook) = self.webhooks.get_mut(&name)
                 && webhook.progress.until <= progress.until
             {

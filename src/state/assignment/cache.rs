@@ -18,7 +18,7 @@ use super::policy_tables::PolicyCache;
 use super::routing_tables::RoutingTables;
 use super::selector_tables::SelectorCache;
 use super::spec_counts::SpecCounts;
-use super::tasks::is_over;
+use super::tasks::can_be_omitted;
 use super::{AssignmentParts, ClusterSettings, Stamp};
 use crate::objects::selector::route_id;
 use crate::{State, Task};
@@ -37,7 +37,7 @@ pub struct AssignmentCache {
     /// The networks that each node is on.
     joined: BTreeMap<NodeId, Vec<NetworkId>>,
     /// Each node's [`former_networks`](super::Assignment::former_networks).
-    former: BTreeMap<NodeId, Vec<NetworkId>>,
+    previous_networks: BTreeMap<NodeId, Vec<NetworkId>>,
     settings: ClusterSettings,
     lists: NodeLists,
     published: PublishedTable,
@@ -128,7 +128,11 @@ impl AssignmentCache {
         let has_tunnel = networks.values().any(|it| it.is_encrypted());
         let mut settings =
             state.assignment_without_tables(node, &own.counts, &self.settings, has_tunnel)?;
-        settings.former_networks = self.former.get(&node).cloned().unwrap_or_default();
+        settings.former_networks = self
+            .previous_networks
+            .get(&node)
+            .cloned()
+            .unwrap_or_default();
         let routing = match settings.routing.settings {
             Some(_) => self.routing.clone(),
             None => RoutingTables::default(),
@@ -154,10 +158,13 @@ impl AssignmentCache {
     fn share_networks(&mut self, state: &State) {
         let mut previous = take(&mut self.shared_networks);
         self.joined.clear();
-        self.former.clear();
+        self.previous_networks.clear();
         for network in state.networks() {
             for node in network.former_nodes() {
-                self.former.entry(node).or_default().push(network.id);
+                self.previous_networks
+                    .entry(node)
+                    .or_default()
+                    .push(network.id);
             }
             let tables = self.networks.entry(network.id).or_default();
             tables.update(state, network);
@@ -173,8 +180,8 @@ impl AssignmentCache {
     fn update_tasks(&mut self, old: &State, state: &State, changed: &BTreeSet<TaskId>) {
         let mut specs = BTreeSet::new();
         for id in changed {
-            let before = listed(old, *id);
-            let after = listed(state, *id);
+            let before = listed_task(old, *id);
+            let after = listed_task(state, *id);
             if let Some((node, task)) = before {
                 let own = self.nodes.entry(node).or_default();
                 own.counts.remove(task);
@@ -252,8 +259,8 @@ impl AssignmentCache {
 }
 
 /// Returns a task with its node, if it belongs in that node's assignment.
-fn listed(state: &State, id: TaskId) -> Option<(NodeId, &Task)> {
-    let task = state.task(id).filter(|task| !is_over(task))?;
+fn listed_task(state: &State, id: TaskId) -> Option<(NodeId, &Task)> {
+    let task = state.task(id).filter(|task| !can_be_omitted(task))?;
     Some((task.node?, &**task))
 }
 

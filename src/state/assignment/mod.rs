@@ -50,7 +50,7 @@ use crate::objects::tunnel::AssignedTunnel;
 use crate::objects::volume::{AssignedTransfer, AssignedVolume};
 use network_tables::NetworkTables;
 use spec_counts::SpecCounts;
-use tasks::is_over;
+use tasks::can_be_omitted;
 
 pub use cache::AssignmentCache;
 pub use delta::{AssignmentDelta, DeltaMismatch};
@@ -208,11 +208,11 @@ impl Assignment {
     /// Returns the services whose virtual IPs are among `addresses`.
     pub fn services_at(&self, addresses: &BTreeSet<Ipv4Addr>) -> BTreeSet<ServiceId> {
         let services = self.networks.iter().flat_map(|network| &network.services);
-        let called = services.filter(|service| {
+        let matching = services.filter(|service| {
             let address = service.virtual_address;
             address.is_some_and(|address| addresses.contains(&address))
         });
-        called.map(|service| service.service).collect()
+        matching.map(|service| service.service).collect()
     }
 }
 
@@ -226,7 +226,10 @@ impl State {
         drained: &BTreeSet<TaskId>,
     ) -> Option<Assignment> {
         let this = self.node(node)?;
-        let tasks: Vec<&Arc<Task>> = self.tasks_on(node).filter(|task| !is_over(task)).collect();
+        let tasks: Vec<&Arc<Task>> = self
+            .tasks_on(node)
+            .filter(|task| !can_be_omitted(task))
+            .collect();
         let mut specs = SpecCounts::default();
         tasks.iter().for_each(|task| specs.add(task));
         let joined = self.networks().filter(|it| it.gateway(node).is_some());

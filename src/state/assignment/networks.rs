@@ -190,7 +190,7 @@ impl State {
                     node.data_path_addr
                 },
                 gateway,
-                is_blocked: !self.installs(node, network.id),
+                is_blocked: !self.is_installed_on(node, network.id),
                 sources: if !encrypted && host.lacks(node.data_path_addr) {
                     host.external_addresses().collect()
                 } else {
@@ -233,7 +233,7 @@ impl State {
 
     /// Returns whether a node has a network installed. If the network conflicts with the host's
     /// addresses, the node keeps it only while containers that were already attached still use it.
-    fn installs(&self, node: &Node, network: NetworkId) -> bool {
+    fn is_installed_on(&self, node: &Node, network: NetworkId) -> bool {
         !node.blocked_networks.contains_key(&network)
             || self.is_attached(node.id, network)
             || self.tasks.uses_network(node.id, network)

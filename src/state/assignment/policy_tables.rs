@@ -141,8 +141,8 @@ struct RuleDelta {
 
 impl PolicyDelta {
     pub(super) fn between(old: &PolicyTable, name: String, new: &[LocalPolicy]) -> Self {
-        let entries = new.iter().enumerate().map(|(place, entry)| {
-            let (ingress, egress) = rules_at(old, &name, place);
+        let entries = new.iter().enumerate().map(|(index, entry)| {
+            let (ingress, egress) = rules_at(old, &name, index);
             EntryDelta {
                 addresses: entry.addresses.clone(),
                 ingress: (entry.rules.ingress.as_ref()).map(|new| diff_rules(ingress, new)),
@@ -155,8 +155,8 @@ impl PolicyDelta {
 
     pub(super) fn patch(self, old: &PolicyTable) -> Option<(String, Arc<Vec<LocalPolicy>>)> {
         let mut entries = Vec::with_capacity(self.entries.len());
-        for (place, entry) in self.entries.into_iter().enumerate() {
-            let (ingress, egress) = rules_at(old, &self.name, place);
+        for (index, entry) in self.entries.into_iter().enumerate() {
+            let (ingress, egress) = rules_at(old, &self.name, index);
             let patched = |old, deltas| match deltas {
                 Some(deltas) => patch_rules(old, deltas).map(Some),
                 None => Some(None),
@@ -177,21 +177,21 @@ impl PolicyDelta {
 fn rules_at<'a>(
     table: &'a PolicyTable,
     name: &str,
-    place: usize,
+    index: usize,
 ) -> (&'a [AssignedRule], &'a [AssignedRule]) {
-    let entry = table.get(name).and_then(|entries| entries.get(place));
+    let entry = table.get(name).and_then(|entries| entries.get(index));
     let rules = entry.map(|it| (it.rules.ingress.as_deref(), it.rules.egress.as_deref()));
     let (ingress, egress) = rules.unwrap_or_default();
     (ingress.unwrap_or_default(), egress.unwrap_or_default())
 }
 
-fn peers_at(rules: &[AssignedRule], place: usize) -> &[Ipv4Addr] {
-    rules.get(place).map_or(&[], |rule| &rule.addresses)
+fn peers_at(rules: &[AssignedRule], index: usize) -> &[Ipv4Addr] {
+    rules.get(index).map_or(&[], |rule| &rule.addresses)
 }
 
 fn diff_rules(old: &[AssignedRule], new: &[AssignedRule]) -> Vec<RuleDelta> {
-    let deltas = new.iter().enumerate().map(|(place, rule)| RuleDelta {
-        addresses: diff(peers_at(old, place), &rule.addresses, |it| *it, |it| *it),
+    let deltas = new.iter().enumerate().map(|(index, rule)| RuleDelta {
+        addresses: diff(peers_at(old, index), &rule.addresses, |it| *it, |it| *it),
         rule: AssignedRule {
             addresses: Vec::new(),
             blocks: rule.blocks.clone(),
@@ -203,9 +203,9 @@ fn diff_rules(old: &[AssignedRule], new: &[AssignedRule]) -> Vec<RuleDelta> {
 }
 
 fn patch_rules(old: &[AssignedRule], deltas: Vec<RuleDelta>) -> Option<Vec<AssignedRule>> {
-    let rules = deltas.into_iter().enumerate().map(|(place, delta)| {
+    let rules = deltas.into_iter().enumerate().map(|(index, delta)| {
         Some(AssignedRule {
-            addresses: patch(peers_at(old, place), delta.addresses, Some)?,
+            addresses: patch(peers_at(old, index), delta.addresses, Some)?,
             ..delta.rule
         })
     });

@@ -53,7 +53,7 @@ impl State {
         let Some(network) = self.mesh_network(service) else {
             return published;
         };
-        let speaks_ipv6 = self.network(network).is_some_and(|it| it.subnet6.is_some());
+        let has_ipv6 = self.network(network).is_some_and(|it| it.subnet6.is_some());
         let serving = self
             .tasks_of(service.id)
             .filter(|task| task.is_serving() || !task.open_ports().is_empty())
@@ -81,7 +81,7 @@ impl State {
                     masquerade: self.needs_masquerade(&service.spec, network, port.protocol),
                     backends: serving.clone().map(|(_, address)| *address).collect(),
                     backends6: serving
-                        .filter(|(task, _)| speaks_ipv6 && takes_ipv6(task, port.protocol))
+                        .filter(|(task, _)| has_ipv6 && takes_ipv6(task, port.protocol))
                         .map(|(_, address)| *address)
                         .collect(),
                 });

@@ -121,7 +121,7 @@ impl State {
 
 /// Returns whether the task can be left out of the assignment. An agent treats a missing task as
 /// `DesiredPhase::Removed`. Other finished tasks stay listed, so that their containers and logs are kept.
-pub(super) fn is_over(task: &Task) -> bool {
+pub(super) fn can_be_omitted(task: &Task) -> bool {
     task.desired == DesiredState::Remove && task.has_ended()
 }
 

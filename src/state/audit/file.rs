@@ -54,10 +54,10 @@ pub struct Verification {
 /// a record can recompute the later hashes on disk, but not those in the replicated state.
 pub fn examine(written: &str, trail: &AuditLog) -> Verification {
     let mut verifier = Verifier::default();
-    for (place, line) in written.lines().enumerate() {
+    for (index, line) in written.lines().enumerate() {
         match read(line) {
             Some((hash, record, json)) => verifier.step(trail, record.number, hash, json),
-            None => verifier.problem(format!("line {} cannot be parsed", place + 1)),
+            None => verifier.problem(format!("line {} cannot be parsed", index + 1)),
         }
     }
     for entry in trail.after(verifier.previous.map_or(0, |previous| previous.number)) {

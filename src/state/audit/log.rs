@@ -88,8 +88,8 @@ impl AuditLog {
     }
 
     fn entry(&self, number: u64) -> Option<&Arc<Entry>> {
-        let place = number.checked_sub(self.base.number)?.checked_sub(1)?;
-        self.entries.get(usize::try_from(place).ok()?)
+        let index = number.checked_sub(self.base.number)?.checked_sub(1)?;
+        self.entries.get(usize::try_from(index).ok()?)
     }
 
     /// Returns the reply to a retry of an operation, or `None` if the operation is new.

@@ -87,7 +87,7 @@ mod tests {
 
     /// Managers of different versions must compute the same hashes.
     #[test]
-    fn a_record_is_written_as_it_always_was() {
+    fn audit_record_format_is_stable() {
         let mut record = Record {
             number: 7,
             at: Timestamp(1_763_877_323_500_677_043),

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_read_as_it_was_written_and_shown_nowhere_else() {
+    fn backup_key_round_trips_and_is_redacted() {
         let key = BackupKey::new([7; 32]);
         assert_eq!(format!("{}\n", key.reveal()).parse(), Ok(key.clone()));
         assert!(!format!("{key:?}").contains(&key.reveal()[9..]));

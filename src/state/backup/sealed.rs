@@ -18,7 +18,7 @@ const MAGIC: &[u8; 16] = b"SWARMR BACKUP 1\n";
 /// Length of each file's random salt.
 pub const SALT_BYTES: usize = 32;
 const HEAD_BYTES: usize = MAGIC.len() + SALT_BYTES;
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 const TAG_BYTES: usize = 16;
 
 /// An error encrypting or decrypting a backup.
@@ -39,7 +39,7 @@ pub(super) struct Sealer<'a> {
     out: &'a mut dyn Write,
     cipher: LessSafeKey,
     number: usize,
-    piece: Vec<u8>,
+    chunk: Vec<u8>,
 }
 
 impl<'a> Sealer<'a> {
@@ -54,7 +54,7 @@ impl<'a> Sealer<'a> {
             out,
             cipher: cipher(key, &salt).map_err(io::Error::other)?,
             number: 0,
-            piece: Vec::new(),
+            chunk: Vec::new(),
         })
     }
 
@@ -66,11 +66,11 @@ impl<'a> Sealer<'a> {
     fn seal(&mut self, is_last: bool) -> io::Result<()> {
         let nonce = nonce(self.number, is_last);
         self.cipher
-            .seal_in_place_append_tag(nonce, Aad::from(MAGIC), &mut self.piece)
+            .seal_in_place_append_tag(nonce, Aad::from(MAGIC), &mut self.chunk)
             .map_err(|_| io::Error::other(SealedError::Library))?;
         self.number += 1;
-        let written = self.out.write_all(&self.piece);
-        self.piece.clear();
+        let written = self.out.write_all(&self.chunk);
+        self.chunk.clear();
         written
     }
 }
@@ -78,11 +78,11 @@ impl<'a> Sealer<'a> {
 impl Write for Sealer<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         // A full chunk is known not to be the last one only when more data follows.
-        if self.piece.len() == PIECE_BYTES && !bytes.is_empty() {
+        if self.chunk.len() == CHUNK_BYTES && !bytes.is_empty() {
             self.seal(false)?;
         }
-        let length = bytes.len().min(PIECE_BYTES - self.piece.len());
-        self.piece.extend_from_slice(&bytes[..length]);
+        let length = bytes.len().min(CHUNK_BYTES - self.chunk.len());
+        self.chunk.extend_from_slice(&bytes[..length]);
         Ok(length)
     }
 
@@ -125,7 +125,7 @@ impl<'a> Opener<'a> {
 
     /// Reads and decrypts the next chunk.
     fn open(&mut self) -> io::Result<Result<(), SealedError>> {
-        let mut piece = std::mem::take(&mut self.plain).into_inner();
+        let mut chunk = std::mem::take(&mut self.plain).into_inner();
         let cipher = match &self.cipher {
             Some(cipher) => cipher,
             None => {
@@ -139,24 +139,24 @@ impl<'a> Opener<'a> {
                 }
             }
         };
-        piece.clear();
-        piece.extend(self.lookahead.take());
-        let wanted = PIECE_BYTES + TAG_BYTES + 1;
-        let missing = (wanted - piece.len()) as u64;
-        self.sealed.take(missing).read_to_end(&mut piece)?;
-        if piece.len() == wanted {
-            self.lookahead = piece.pop();
+        chunk.clear();
+        chunk.extend(self.lookahead.take());
+        let needed = CHUNK_BYTES + TAG_BYTES + 1;
+        let missing = (needed - chunk.len()) as u64;
+        self.sealed.take(missing).read_to_end(&mut chunk)?;
+        if chunk.len() == needed {
+            self.lookahead = chunk.pop();
         }
         let nonce = nonce(self.number, self.lookahead.is_none());
-        let Ok(opened) = cipher.open_in_place(nonce, Aad::from(MAGIC), &mut piece) else {
+        let Ok(opened) = cipher.open_in_place(nonce, Aad::from(MAGIC), &mut chunk) else {
             return Ok(Err(match self.number {
                 0 => SealedError::WrongKey,
-                number => SealedError::Damaged(HEAD_BYTES + number * (PIECE_BYTES + TAG_BYTES)),
+                number => SealedError::Damaged(HEAD_BYTES + number * (CHUNK_BYTES + TAG_BYTES)),
             }));
         };
         let length = opened.len();
-        piece.truncate(length);
-        self.plain = io::Cursor::new(piece);
+        chunk.truncate(length);
+        self.plain = io::Cursor::new(chunk);
         self.number += 1;
         Ok(Ok(()))
     }
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn sealing_round_trips_at_any_length() {
-        for length in [0, 1, PIECE_BYTES, PIECE_BYTES + 1, 3 * PIECE_BYTES] {
+        for length in [0, 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES] {
             let plain: Vec<u8> = (0..length).map(|byte| byte as u8).collect();
             let sealed = seal(&plain, &KEY, [9; SALT_BYTES]).unwrap();
             assert_eq!(open(&sealed, &KEY).unwrap(), plain, "{length}");
@@ -225,11 +225,11 @@ mod tests {
     }
 
     #[test]
-    fn nothing_can_be_changed_cut_off_or_moved() {
-        let plain = [vec![1; PIECE_BYTES], vec![2; PIECE_BYTES], vec![3; 9]].concat();
+    fn tampering_truncation_and_reordering_are_detected() {
+        let plain = [vec![1; CHUNK_BYTES], vec![2; CHUNK_BYTES], vec![3; 9]].concat();
         let sealed = seal(&plain, &KEY, [9; SALT_BYTES]).unwrap();
-        let second = HEAD_BYTES + PIECE_BYTES + TAG_BYTES;
-        let third = second + PIECE_BYTES + TAG_BYTES;
+        let second = HEAD_BYTES + CHUNK_BYTES + TAG_BYTES;
+        let third = second + CHUNK_BYTES + TAG_BYTES;
         for byte in (0..sealed.len()).step_by(65_521) {
             let mut bad = sealed.clone();
             bad[byte] ^= 1;
@@ -251,7 +251,7 @@ mod tests {
             assert_eq!(open(&sealed[..end], &KEY), Err(error), "cut at {end}");
         }
         let mut moved = sealed.clone();
-        moved[HEAD_BYTES..third].rotate_left(PIECE_BYTES + TAG_BYTES);
+        moved[HEAD_BYTES..third].rotate_left(CHUNK_BYTES + TAG_BYTES);
         assert_eq!(open(&moved, &KEY), Err(SealedError::WrongKey));
         let mut without = sealed;
         without.drain(second..third);

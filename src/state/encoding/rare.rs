@@ -101,7 +101,7 @@ mod tests {
     use crate::objects::task::Gate;
 
     #[test]
-    fn a_rare_value_reads_as_it_is() {
+    fn default_box_serializes_transparently() {
         let usual = DefaultBox::<Gate>::default();
         assert_eq!(*usual, Gate::default());
         let mut other = DefaultBox::from(Gate {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The status messages of healthy tasks. They are interned, so that tasks, of which there may be a
 /// million, do not each allocate a copy.
-const USUAL: &[&str] = &[
+const INTERNED: &[&str] = &[
     "",
     "pending task scheduling",
     "scheduler assigned task to node",
@@ -25,11 +25,11 @@ const USUAL: &[&str] = &[
 
 /// A string that occupies two words, and allocates only if it is not one of the known values.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Text(Kind);
+pub struct Text(Repr);
 
 #[derive(Clone, PartialEq, Eq)]
-enum Kind {
-    /// An index into `USUAL`.
+enum Repr {
+    /// An index into `INTERNED`.
     Usual(u8),
     Other(Box<str>),
 }
@@ -37,32 +37,35 @@ enum Kind {
 impl Text {
     pub fn as_str(&self) -> &str {
         match &self.0 {
-            Kind::Usual(place) => USUAL.get(usize::from(*place)).copied().unwrap_or_default(),
-            Kind::Other(text) => text,
+            Repr::Usual(index) => INTERNED
+                .get(usize::from(*index))
+                .copied()
+                .unwrap_or_default(),
+            Repr::Other(text) => text,
         }
     }
 
-    fn usual(text: &str) -> Option<Self> {
-        let place = USUAL.iter().position(|usual| *usual == text)?;
-        Some(Self(Kind::Usual(u8::try_from(place).ok()?)))
+    fn interned(text: &str) -> Option<Self> {
+        let index = INTERNED.iter().position(|interned| *interned == text)?;
+        Some(Self(Repr::Usual(u8::try_from(index).ok()?)))
     }
 }
 
 impl Default for Text {
     fn default() -> Self {
-        Self(Kind::Usual(0))
+        Self(Repr::Usual(0))
     }
 }
 
 impl From<&str> for Text {
     fn from(text: &str) -> Self {
-        Self::usual(text).unwrap_or_else(|| Self(Kind::Other(text.into())))
+        Self::interned(text).unwrap_or_else(|| Self(Repr::Other(text.into())))
     }
 }
 
 impl From<String> for Text {
     fn from(text: String) -> Self {
-        Self::usual(&text).unwrap_or_else(|| Self(Kind::Other(text.into())))
+        Self::interned(&text).unwrap_or_else(|| Self(Repr::Other(text.into())))
     }
 }
 
@@ -121,8 +124,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_reads_as_it_was_written() {
-        for text in USUAL.iter().copied().chain(["exit 1", "a rare one"]) {
+    fn text_round_trips() {
+        for text in INTERNED.iter().copied().chain(["exit 1", "a rare one"]) {
             let kept = Text::from(text);
             assert_eq!(kept, text);
             assert_eq!(kept, Text::from(text.to_owned()));

@@ -80,9 +80,9 @@ impl Cluster {
     /// notified of the recovery, because two of them could otherwise form a quorum and continue as
     /// a separate cluster.
     pub fn turned_away(&self) -> impl Iterator<Item = NodeId> {
-        let is_to_be_told = |id| self.former_managers.iter().any(|it| it.node == id);
+        let awaits_notification = |id| self.former_managers.iter().any(|it| it.node == id);
         let removed = self.revoked.iter().rev().map(|it| it.node);
-        removed.filter(move |id| !is_to_be_told(*id))
+        removed.filter(move |id| !awaits_notification(*id))
     }
 
     /// Returns the root certificates that a client must trust, in PEM. During a rotation, there are two.

@@ -175,7 +175,7 @@ impl Shortage {
     /// space exceeds the requirement by an eighth.
     pub fn find(
         path: &str,
-        room: DiskSpace,
+        space: DiskSpace,
         snapshot_bytes: u64,
         segment_bytes: u64,
         before: Option<&Self>,
@@ -183,7 +183,7 @@ impl Shortage {
         // The next snapshot is written before the current one is deleted, and may be twice as
         // large.
         let bytes = BYTES_MIN.max(2 * segment_bytes + snapshot_bytes.saturating_mul(2));
-        let judge = |of: Scarce, free: u64, wanted: u64| {
+        let evaluate = |of: Scarce, free: u64, wanted: u64| {
             let before = before.filter(|it| it.of == of);
             let enough = wanted + before.map_or(0, |_| wanted / 8);
             // Every reported change causes a write on all managers, so ignore small differences.
@@ -197,10 +197,10 @@ impl Shortage {
             };
             (free < enough).then(|| known.cloned().unwrap_or_else(found))
         };
-        let files = room
+        let files = space
             .files
-            .and_then(|free| judge(Scarce::Files, free, FILES_MIN));
-        judge(Scarce::Bytes, room.bytes, bytes).or(files)
+            .and_then(|free| evaluate(Scarce::Files, free, FILES_MIN));
+        evaluate(Scarce::Bytes, space.bytes, bytes).or(files)
     }
 }
 
@@ -241,11 +241,11 @@ mod tests {
         snapshot: u64,
         before: Option<&Shortage>,
     ) -> Option<Shortage> {
-        let room = DiskSpace {
+        let space = DiskSpace {
             bytes: mib * MIB,
             files,
         };
-        Shortage::find("/log", room, snapshot, SEGMENT, before)
+        Shortage::find("/log", space, snapshot, SEGMENT, before)
     }
 
     #[test]
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn files_run_out_too_where_they_are_counted() {
+    fn inode_shortage_is_detected_where_inodes_are_reported() {
         assert_eq!(find(9_000, Some(1_000), 0, None), None);
         let short = find(9_000, Some(999), 0, None).unwrap();
         assert_eq!(short.of, Scarce::Files);

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_id_is_written_as_it_was_read() {
+    fn container_id_round_trips() {
         let usual = "4a9f".repeat(16);
         for text in [
             usual.as_str(),
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_known_by_its_start() {
+    fn container_id_matches_by_prefix() {
         let usual = ContainerId::from("4a9f".repeat(16).as_str());
         for start in ["", "4", "4a9f4", &"4a9f".repeat(16)] {
             assert!(usual.starts_with(start), "{start}");

@@ -73,8 +73,8 @@ impl State {
     /// itself.
     pub(crate) fn dependency_cycle(&self, spec: &ServiceSpec) -> Option<Vec<String>> {
         let mut seen = BTreeSet::new();
-        let mut ways: Vec<Vec<String>> = vec![vec![spec.name.clone()]];
-        while let Some(way) = ways.pop() {
+        let mut paths: Vec<Vec<String>> = vec![vec![spec.name.clone()]];
+        while let Some(way) = paths.pop() {
             let last = way.last()?;
             let next: Vec<&str> = if way.len() == 1 {
                 named(spec).collect()
@@ -89,7 +89,7 @@ impl State {
                     return Some(longer);
                 }
                 if seen.insert(name.to_owned()) {
-                    ways.push(longer);
+                    paths.push(longer);
                 }
             }
         }

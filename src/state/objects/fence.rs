@@ -2,7 +2,7 @@
 //! under any failure.
 //!
 //! A node that has had no response from a leader for [`PATIENCE`] stops its strict tasks itself,
-//! and kills any that remain [`STOPPING`] later. The node measures this from the time at which it
+//! and kills any that remain [`STOP_GRACE`] later. The node measures this from the time at which it
 //! sent its last acknowledged message, and a leader does not respond to a node that it has declared
 //! down. Once a leader has seen a node down for [`FENCED_AFTER`], no strict task can be running on
 //! that node, so the leader can replace them.
@@ -17,9 +17,9 @@ use crate::State;
 /// a daemon restart or a leader election takes.
 pub const PATIENCE: Nanos = Nanos::from_secs(10);
 /// Time between the stop signal and the kill.
-const STOPPING: Nanos = Nanos::from_secs(3);
+const STOP_GRACE: Nanos = Nanos::from_secs(3);
 /// Time from the last contact with a leader until all strict tasks are gone.
-pub const ENDED_AFTER: Nanos = Nanos(PATIENCE.0 + STOPPING.0);
+pub const ENDED_AFTER: Nanos = Nanos(PATIENCE.0 + STOP_GRACE.0);
 /// Safety margin for clock drift and scheduling delays.
 const MARGIN: Nanos = Nanos::from_secs(2);
 /// How long a node must be down before it counts as fenced.

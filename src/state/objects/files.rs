@@ -91,17 +91,17 @@ impl<S: FileSpec> Default for Files<S> {
 
 impl<S: FileSpec> FromIterator<Arc<File<S>>> for Files<S> {
     fn from_iter<T: IntoIterator<Item = Arc<File<S>>>>(files: T) -> Self {
-        let mut made = Self::default();
+        let mut collected = Self::default();
         for file in files {
             if file.superseded {
-                made.superseded.insert(file.id);
+                collected.superseded.insert(file.id);
             } else {
-                made.names.insert(file.spec.name().into(), file.id);
+                collected.names.insert(file.spec.name().into(), file.id);
             }
-            made.bytes += file.spec.size();
-            made.all.insert(file.id, file);
+            collected.bytes += file.spec.size();
+            collected.all.insert(file.id, file);
         }
-        made
+        collected
     }
 }
 

@@ -258,9 +258,9 @@ impl Job {
                 Record::Run(run) => run.end.is_none() || run.number == newest,
                 Record::Omission(_) => false,
             };
-            let goes = surplus > 0 && !stays;
-            surplus -= usize::from(goes);
-            !goes
+            let is_pruned = surplus > 0 && !stays;
+            surplus -= usize::from(is_pruned);
+            !is_pruned
         });
     }
 }
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn times_that_pass_for_one_reason_are_one_record() {
+    fn skipped_times_with_the_same_reason_share_a_record() {
         let mut job = job(&[false]);
         for time in 1..=3 {
             let why = Why::Overlap { run: 1 };

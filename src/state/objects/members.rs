@@ -20,7 +20,7 @@ pub struct ClusterMember {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterMembers(pub Vec<ClusterMember>);
 
-const NOWHERE: u8 = 0;
+const NO_ADDRESS: u8 = 0;
 const V4: u8 = 4;
 const V6: u8 = 6;
 
@@ -39,7 +39,7 @@ impl ClusterMembers {
         for member in &self.0 {
             bytes.extend(member.node.bits().to_be_bytes());
             let Some(addr) = member.addr else {
-                bytes.push(NOWHERE);
+                bytes.push(NO_ADDRESS);
                 continue;
             };
             match addr.ip() {
@@ -63,7 +63,7 @@ impl ClusterMembers {
             let node = NodeId::from_bits(u128::from_be_bytes(take(&mut bytes)?));
             let [kind] = take(&mut bytes)?;
             let ip: Option<IpAddr> = match kind {
-                NOWHERE => None,
+                NO_ADDRESS => None,
                 V4 => Some(Ipv4Addr::from(take::<4>(&mut bytes)?).into()),
                 V6 => Some(Ipv6Addr::from(take::<16>(&mut bytes)?).into()),
                 _ => return None,
@@ -117,7 +117,7 @@ mod tests {
     use crate::encoding::codec;
 
     #[test]
-    fn members_are_read_as_they_were_written_and_are_small() {
+    fn members_round_trip_compactly() {
         let member = |node: u128, addr: Option<&str>| ClusterMember {
             node: NodeId::from_bits(node),
             addr: addr.map(|addr| addr.parse().unwrap()),

@@ -49,13 +49,13 @@ impl State {
             let mut labels = applicable.map(|spec| self.spec_labels(current, spec));
             labels.any(|it| it.satisfy(&policy.spec.selector))
         };
-        self.policies_beside(service.name())
+        self.policies_in_namespace_of(service.name())
             .filter(selects)
             .collect()
     }
 
     /// Returns the policies in the namespace of the object with this name.
-    pub(crate) fn policies_beside<'a>(
+    pub(crate) fn policies_in_namespace_of<'a>(
         &'a self,
         object_name: &str,
     ) -> impl Iterator<Item = &'a Arc<NetworkPolicy>> + use<'a> {

@@ -76,9 +76,9 @@ fn job_prefix(workload: &Workload, slot: Slot) -> (String, String) {
 }
 
 /// Joins the two, and shortens `base` so that the result is a valid host name.
-fn fitted(base: &str, suffix: &str) -> String {
-    let room = NAME_LENGTH_MAX.saturating_sub(suffix.len());
-    let mut name: String = dns_characters(base).take(room).collect();
+fn join_truncated(base: &str, suffix: &str) -> String {
+    let max_length = NAME_LENGTH_MAX.saturating_sub(suffix.len());
+    let mut name: String = dns_characters(base).take(max_length).collect();
     name.truncate(name.trim_end_matches(['-', '.']).len());
     name + suffix
 }
@@ -112,19 +112,19 @@ impl State {
         let Some(workload) = self.workload_of(task) else {
             let service = self.service_or_departed(task.service);
             let name = service.map_or("task", |it| it.name());
-            return fitted(short_name(self.namespace_of(name), name), &id);
+            return join_truncated(short_name(self.namespace_of(name), name), &id);
         };
         match workload.kind {
             WorkloadKind::Pod => workload.name.clone(),
             WorkloadKind::StatefulSet => format!("{}-{}", workload.name, ordinal(task.slot)),
-            WorkloadKind::Deployment => fitted(
+            WorkloadKind::Deployment => join_truncated(
                 &format!("{}-{}", workload.name, workload.template_hash),
                 &id,
             ),
-            WorkloadKind::DaemonSet => fitted(&workload.name, &id),
+            WorkloadKind::DaemonSet => join_truncated(&workload.name, &id),
             WorkloadKind::Job | WorkloadKind::CronJob => {
                 let (job, index) = job_prefix(workload, task.slot);
-                fitted(&job, &format!("{index}{id}"))
+                join_truncated(&job, &format!("{index}{id}"))
             }
         }
     }
@@ -143,14 +143,14 @@ impl State {
     pub fn pod_hostname(&self, task: &Task) -> String {
         match self.workload_of(task) {
             Some(it) if it.kind == WorkloadKind::StatefulSet => {
-                fitted(&it.name, &format!("-{}", ordinal(task.slot)))
+                join_truncated(&it.name, &format!("-{}", ordinal(task.slot)))
             }
             Some(it) if !it.hostname.is_empty() => it.hostname.clone(),
             Some(it) if it.is_indexed() => {
                 let (job, index) = job_prefix(it, task.slot);
-                fitted(&job, &index)
+                join_truncated(&job, &index)
             }
-            _ => fitted(&self.pod_name(task), ""),
+            _ => join_truncated(&self.pod_name(task), ""),
         }
     }
 
@@ -214,7 +214,7 @@ impl State {
             rank(other) < rank(node) && dns_characters(&other.description.hostname).eq(name.chars())
         });
         match (name.is_empty(), is_taken) {
-            (true, _) => fitted("node", &id_suffix(node.id)),
+            (true, _) => join_truncated("node", &id_suffix(node.id)),
             (false, true) => name + &id_suffix(node.id),
             (false, false) => name,
         }

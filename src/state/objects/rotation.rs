@@ -46,7 +46,7 @@ pub struct Rotation {
 
 impl Rotation {
     /// Whether a node has a certificate under the next root.
-    fn has_moved(&self, node: &Node) -> bool {
+    fn has_rotated(&self, node: &Node) -> bool {
         let certificate = node.description.certificate.as_ref();
         certificate.is_some_and(|it| it.since >= self.since)
     }
@@ -84,7 +84,7 @@ impl State {
         let rotation = self.rotation();
         self.nodes().filter(move |node| {
             let is_needed = !node.status.has_left() && !self.is_cut_off(node);
-            is_needed && rotation.is_some_and(|rotation| !rotation.has_moved(node))
+            is_needed && rotation.is_some_and(|rotation| !rotation.has_rotated(node))
         })
     }
 
@@ -101,7 +101,10 @@ impl State {
             return waiting.next().is_none();
         }
         let managers: Vec<_> = self.nodes().filter(|it| it.member.is_some()).collect();
-        let moved = managers.iter().filter(|it| rotation.has_moved(it)).count();
+        let moved = managers
+            .iter()
+            .filter(|it| rotation.has_rotated(it))
+            .count();
         let has_waited = now >= rotation.began_at + EMERGENCY_TIMEOUT;
         2 * moved > managers.len() && (has_waited || waiting.all(|node| node.is_down()))
     }

@@ -49,7 +49,7 @@ impl Scaling {
     const STEPS: usize = 10;
     /// Number of buckets into which the observation window is divided. An unchanged or lower need
     /// is recorded only once per bucket, which limits a service to a few log entries a minute.
-    const PARTS: i64 = 10;
+    const WINDOW_BUCKETS: i64 = 10;
     /// Maximum gap between observations. After a longer one, all replicas are assumed to have been
     /// needed.
     const GAP_MAX: Nanos = Nanos::from_secs(30);
@@ -74,7 +74,7 @@ impl Scaling {
     /// Records that the load requires `needed` of the current `replicas` at time `at`. `window` is
     /// how long the observation is taken into account.
     pub fn note(&mut self, at: Timestamp, needed: u64, replicas: u64, window: Nanos) {
-        let part = Nanos(window.0 / Self::PARTS);
+        let part = Nanos(window.0 / Self::WINDOW_BUCKETS);
         let seen = self.peaks.last().map(|newest| newest.at + part);
         if seen.is_some_and(|seen| at - seen > Self::GAP_MAX) {
             self.peaks.clear();
@@ -128,7 +128,7 @@ impl Peak {
     /// Returns whether the peak is within the window. The window is extended by one bucket, because
     /// the peak may have lasted that much longer than recorded.
     fn counts(&self, at: Timestamp, window: Nanos) -> bool {
-        let part = window.0 / Scaling::PARTS;
+        let part = window.0 / Scaling::WINDOW_BUCKETS;
         at - self.at <= Nanos(window.0.saturating_add(part))
     }
 }
@@ -170,12 +170,16 @@ impl Service {
             return None;
         };
         let shown = self.replicas_at(read)?;
-        mode.replicas.filter(|asked| *asked != shown)
+        mode.replicas.filter(|requested| *requested != shown)
     }
 
     /// Like `rescaled`, but for the spec that a rollback restores. If the service is autoscaled
     /// both before and after the rollback, it keeps its current replica count.
-    pub(crate) fn returned(&self, spec: &mut Arc<ServiceSpec>, version: u64) -> Scaling {
+    pub(crate) fn scaling_after_rollback(
+        &self,
+        spec: &mut Arc<ServiceSpec>,
+        version: u64,
+    ) -> Scaling {
         if spec.autoscale().is_none() {
             return Scaling::default();
         }
@@ -219,7 +223,7 @@ mod tests {
 
     /// Records observations, given as pairs of a time in seconds and the replicas needed, for a
     /// service with 10 replicas. Returns the state and the number of writes.
-    fn noted(needs: &[(i64, u64)]) -> (Scaling, usize) {
+    fn record_needs(needs: &[(i64, u64)]) -> (Scaling, usize) {
         let mut scaling = Scaling::default();
         let mut writes = 0;
         for (second, needed) in needs {
@@ -231,20 +235,20 @@ mod tests {
     }
 
     #[test]
-    fn while_all_tasks_are_needed_nothing_is_written() {
+    fn steady_need_causes_no_writes() {
         let needs: Vec<_> = (0..100).map(|step| (step * 5, 10)).collect();
-        assert_eq!(noted(&needs), (Scaling::default(), 0));
+        assert_eq!(record_needs(&needs), (Scaling::default(), 0));
     }
 
     #[test]
-    fn the_highest_need_of_the_window_counts_and_a_little_longer() {
+    fn peak_need_is_kept_for_at_least_the_window() {
         let needs: Vec<_> = (0..200)
             .map(|step| (step * 5, if step == 80 { 7 } else { 4 }))
             .collect();
         let highest = |until: i64| {
             let reported = needs.iter().copied().filter(|(at, _)| *at <= until);
             let reported: Vec<_> = reported.collect();
-            noted(&reported).0.highest(at(until), WINDOW)
+            record_needs(&reported).0.highest(at(until), WINDOW)
         };
         // All ten were needed until the start, and seven at second 400.
         assert_eq!([0, 300, 330].map(highest), [Some(10); 3]);
@@ -254,10 +258,10 @@ mod tests {
     }
 
     #[test]
-    fn a_need_that_wavers_is_a_few_entries_a_minute() {
+    fn fluctuating_need_causes_few_writes() {
         let wavers = [10, 9, 10, 8].into_iter().cycle();
         let needs: Vec<_> = (0..400).map(|step| step * 5).zip(wavers).collect();
-        let (scaling, writes) = noted(&needs);
+        let (scaling, writes) = record_needs(&needs);
         assert!(writes <= 400 * 5 / 60 * 5, "{writes}");
         assert!(scaling.peaks.len() <= 12, "{scaling:?}");
         assert_eq!(scaling.highest(at(1_995), WINDOW), Some(10));
@@ -267,6 +271,6 @@ mod tests {
     fn gaps_in_samples_are_treated_conservatively() {
         let mut needs: Vec<_> = (0..50).map(|step| (step * 5, 4)).collect();
         needs.push((400, 4));
-        assert_eq!(noted(&needs).0.highest(at(400), WINDOW), Some(10));
+        assert_eq!(record_needs(&needs).0.highest(at(400), WINDOW), Some(10));
     }
 }

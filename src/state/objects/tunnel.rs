@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_given_out_in_turn_and_then_where_there_are_gaps() {
+    fn addresses_are_allocated_sequentially_then_from_gaps() {
         assert_eq!(next_address(&[]), Some(at(1)));
         assert_eq!(next_address(&[at(1), at(7), at(3)]), Some(at(8)));
         let last = at(65_534);

@@ -40,7 +40,7 @@ pub fn check(state: &State) -> Vec<Violation> {
     }
     for (id, service) in &state.departed {
         let leaving = !state.services.contains_key(id) && state.tasks_of(*id).next().is_some();
-        found.unless(leaving, format!("service {}", service.name()), || {
+        found.require(leaving, format!("service {}", service.name()), || {
             "is kept for tasks that are gone".to_owned()
         });
     }
@@ -53,7 +53,7 @@ pub fn check(state: &State) -> Vec<Violation> {
         addresses(state, network, &mut found);
         for other in &networks[..place] {
             let apart = !network.subnet.overlaps(&other.subnet) && network.vni != other.vni;
-            found.unless(apart, named(network), || {
+            found.require(apart, named(network), || {
                 format!("shares its subnet or VNI with {}", other.name())
             });
         }
@@ -83,7 +83,7 @@ pub fn check_slots(state: &State) -> Vec<Violation> {
         }
         if let Some(node) = task.node {
             let known = state.nodes.contains_key(&node) || task.has_ended();
-            found.unless(known, Object("task", task.id), || {
+            found.require(known, Object("task", task.id), || {
                 format!("is on node {node}, which does not exist")
             });
         }
@@ -91,8 +91,8 @@ pub fn check_slots(state: &State) -> Vec<Violation> {
     for ((service, slot), tasks) in slots {
         let versions: BTreeSet<u64> = tasks.iter().map(|task| task.spec_version).collect();
         let moves = tasks.iter().any(|task| task.in_move);
-        let sound = tasks.len() <= 2 && (moves || versions.len() == tasks.len());
-        found.unless(sound, Object("service", service), || {
+        let is_valid = tasks.len() <= 2 && (moves || versions.len() == tasks.len());
+        found.require(is_valid, Object("service", service), || {
             format!("slot {slot} has {} running tasks", tasks.len())
         });
     }
@@ -105,7 +105,12 @@ struct Violations {
 }
 
 impl Violations {
-    fn unless(&mut self, holds: bool, object: impl fmt::Display, problem: impl FnOnce() -> String) {
+    fn require(
+        &mut self,
+        holds: bool,
+        object: impl fmt::Display,
+        problem: impl FnOnce() -> String,
+    ) {
         if !holds {
             self.violations.push(Violation {
                 object: object.to_string(),
@@ -134,7 +139,7 @@ fn indexes(state: &State, found: &mut Violations) {
     let mut fresh = state.clone();
     fresh.rebuild_indexes();
     let mut same = |holds: bool, index: &str| {
-        found.unless(holds, "the state", || format!("index {index} is wrong"));
+        found.require(holds, "the state", || format!("index {index} is wrong"));
     };
     same(fresh.tasks == state.tasks, "tasks");
     same(fresh.drained == state.drained, "drained");
@@ -142,8 +147,14 @@ fn indexes(state: &State, found: &mut Violations) {
     same(fresh.blocked == state.blocked, "blocked");
     same(fresh.tunnel_addrs == state.tunnel_addrs, "tunnel_addrs");
     same(fresh.volume_copies == state.volume_copies, "volume_copies");
-    same(fresh.keeping_near == state.keeping_near, "keeping_near");
-    same(fresh.keeping_apart == state.keeping_apart, "keeping_apart");
+    same(
+        fresh.affinity_services == state.affinity_services,
+        "keeping_near",
+    );
+    same(
+        fresh.anti_affinity_services == state.anti_affinity_services,
+        "keeping_apart",
+    );
     same(fresh.service_names == state.service_names, "service_names");
     same(fresh.service_index == state.service_index, "service_index");
     same(fresh.route_index == state.route_index, "route_index");
@@ -175,7 +186,7 @@ fn indexes(state: &State, found: &mut Violations) {
 
 fn specs(service: &Service, found: &mut Violations) {
     let current = service.spec_at(service.spec_version);
-    found.unless(
+    found.require(
         current == Some(&service.spec),
         Object("service", service.name()),
         || "its current spec is not among its specs".to_owned(),
@@ -185,21 +196,23 @@ fn specs(service: &Service, found: &mut Violations) {
 fn check_task(state: &State, task: &Task, found: &mut Violations) {
     let object = Object("task", task.id);
     let is_family = task.id.family() == task.service.family();
-    found.unless(is_family, object, || {
+    found.require(is_family, object, || {
         format!("has an ID that does not belong to service {}", task.service)
     });
     match state.service(task.service) {
-        Some(service) => found.unless(service.spec_at(task.spec_version).is_some(), object, || {
-            format!(
-                "runs version {}, which is no longer stored",
-                task.spec_version
-            )
-        }),
-        None => found.unless(task.desired == DesiredState::Remove, object, || {
+        Some(service) => {
+            found.require(service.spec_at(task.spec_version).is_some(), object, || {
+                format!(
+                    "runs version {}, which is no longer stored",
+                    task.spec_version
+                )
+            })
+        }
+        None => found.require(task.desired == DesiredState::Remove, object, || {
             "should be running, but its service was removed".to_owned()
         }),
     }
-    found.unless(
+    found.require(
         task.node.is_some() || task.attachments.is_empty(),
         object,
         || "has addresses but no node".to_owned(),
@@ -213,7 +226,7 @@ fn check_task(state: &State, task: &Task, found: &mut Violations) {
             let offset = network.subnet.offset(attachment.address)?;
             network.held.get(&offset).copied()
         });
-        found.unless(holder == Some(Holder::Task(task.id)), object, || {
+        found.require(holder == Some(Holder::Task(task.id)), object, || {
             format!(
                 "has address {}, which is not allocated to it",
                 attachment.address
@@ -223,7 +236,7 @@ fn check_task(state: &State, task: &Task, found: &mut Violations) {
             !state.nodes.contains_key(&node)
                 || network.is_some_and(|network| network.gateway(node).is_some())
         });
-        found.unless(reached, object, || {
+        found.require(reached, object, || {
             format!("its node is not attached to network {}", attachment.network)
         });
     }
@@ -233,7 +246,7 @@ fn check_task(state: &State, task: &Task, found: &mut Violations) {
 fn addresses(state: &State, network: &Network, found: &mut Violations) {
     for (offset, holder) in &network.held {
         let Some(address) = network.subnet.host(*offset) else {
-            found.unless(false, named(network), || {
+            found.require(false, named(network), || {
                 format!("offset {offset} is outside of {}", network.subnet)
             });
             continue;
@@ -258,7 +271,7 @@ fn addresses(state: &State, network: &Network, found: &mut Violations) {
                     && network.gateway(*node).is_some()
             }),
         };
-        found.unless(known, named(network), || {
+        found.require(known, named(network), || {
             format!("{address} is held by {holder:?}, which has no record of it")
         });
     }
@@ -270,7 +283,7 @@ fn addresses(state: &State, network: &Network, found: &mut Violations) {
             .subnet
             .offset(*address)
             .and_then(|offset| network.held.get(&offset));
-        found.unless(
+        found.require(
             holder == Some(&Holder::Service(service.id)),
             Object("service", service.name()),
             || format!("has virtual address {address}, which is not allocated to it"),
@@ -283,7 +296,7 @@ fn selectors(state: &State, found: &mut Violations) {
     let mut ports = BTreeSet::new();
     for selector in state.selector_services() {
         let object = Object("selector service", selector.name());
-        found.unless(
+        found.require(
             (state
                 .service_names
                 .get(selector.name())
@@ -297,7 +310,7 @@ fn selectors(state: &State, found: &mut Violations) {
             let holder = offset.and_then(|offset| network.held.get(&offset));
             holder == selector.spec.wants_vip().then_some(&Holder::Selector)
         });
-        found.unless(is_allocated, object, || {
+        found.require(is_allocated, object, || {
             format!("is not allocated in network {}", selector.network)
         });
         for (protocol, port) in selector.published_ports() {
@@ -308,7 +321,7 @@ fn selectors(state: &State, found: &mut Violations) {
                     .publishers(protocol, port)
                     .next()
                     .is_none();
-            found.unless(is_own, object, || {
+            found.require(is_own, object, || {
                 format!("published port {port}/{protocol} is not allocated to it")
             });
         }
@@ -321,14 +334,14 @@ fn attachments(state: &State, found: &mut Violations) {
     for (node, attachments) in &state.attachments {
         let object = Object("node", node);
         for network in attachments.networks() {
-            found.unless(state.any_network(network).is_some(), object, || {
+            found.require(state.any_network(network).is_some(), object, || {
                 format!("has a container on network {network}, which does not exist")
             });
         }
         for (network, address) in attachments.addresses() {
             let network = state.network(network);
             let holder = network.and_then(|it| it.held.get(&it.subnet.offset(address)?));
-            found.unless(holder == Some(&Holder::Container(*node)), object, || {
+            found.require(holder == Some(&Holder::Container(*node)), object, || {
                 format!("has a container at {address}, which is not allocated to it")
             });
         }
@@ -350,7 +363,7 @@ fn ports(state: &State, found: &mut Violations) {
         for port in &service.endpoint.ports {
             let meshed = port.publish_mode == PublishMode::Ingress;
             let object = Object("service", service.name());
-            found.unless(!meshed || port.published_port != 0, object, || {
+            found.require(!meshed || port.published_port != 0, object, || {
                 "publishes no port in the mesh".to_owned()
             });
             if port.published_port == 0 {
@@ -362,7 +375,7 @@ fn ports(state: &State, found: &mut Violations) {
                 let clashes = |(other, theirs): &(PortBinding, bool)| {
                     (meshed || *theirs) && other.overlaps(&binding)
                 };
-                found.unless(!others.iter().any(clashes), object, || {
+                found.require(!others.iter().any(clashes), object, || {
                     format!("published port {binding} is not allocated to it")
                 });
                 others.push((binding, meshed));
@@ -375,11 +388,11 @@ fn certificates(state: &State, found: &mut Violations) {
     for certificate in state.route_certificates() {
         let object = Object("certificate", &certificate.host);
         let is_secret = matches!(certificate.source, CertificateSource::Secret(_));
-        found.unless(!is_secret, object, || {
+        found.require(!is_secret, object, || {
             "has a secret as its source".to_owned()
         });
         let has_outcome = certificate.issued.is_some() || certificate.failure.is_some();
-        found.unless(has_outcome, object, || {
+        found.require(has_outcome, object, || {
             "was not issued and has not failed".to_owned()
         });
     }
@@ -392,10 +405,10 @@ fn sessions(state: &State, found: &mut Violations) {
     }
     for (name, count) in counts {
         let object = Object("user", name);
-        found.unless(state.user(name).is_some(), object, || {
+        found.require(state.user(name).is_some(), object, || {
             "has sessions, but does not exist".to_owned()
         });
-        found.unless(count <= User::SESSIONS_MAX, object, || {
+        found.require(count <= User::SESSIONS_MAX, object, || {
             format!("has {count} sessions")
         });
     }
@@ -405,7 +418,7 @@ fn webhooks(state: &State, found: &mut Violations) {
     for webhook in state.webhooks() {
         if let Some(secret) = &webhook.want.authorization_secret {
             let exists = state.route_secret(secret).is_some();
-            found.unless(exists, Object("webhook", &webhook.name), || {
+            found.require(exists, Object("webhook", &webhook.name), || {
                 format!("uses secret {secret}, which does not exist")
             });
         }
@@ -415,14 +428,14 @@ fn webhooks(state: &State, found: &mut Violations) {
 fn documents(state: &State, found: &mut Violations) {
     for document in state.all_documents() {
         let namespace = &document.key.namespace;
-        found.unless(
+        found.require(
             namespace.is_empty() || state.namespace(namespace).is_some(),
             &document.key,
             || "is in a namespace that does not exist".to_owned(),
         );
     }
     for id in state.task_metadata.keys() {
-        found.unless(state.task(*id).is_some(), Object("task", id), || {
+        found.require(state.task(*id).is_some(), Object("task", id), || {
             "has metadata, but does not exist".to_owned()
         });
     }
@@ -432,7 +445,7 @@ fn members(state: &State, found: &mut Violations) {
     let mut raft_ids = BTreeSet::new();
     for node in state.nodes.values() {
         if let Some(member) = node.member {
-            found.unless(
+            found.require(
                 raft_ids.insert(member.raft_id),
                 Object("node", node.id),
                 || format!("shares Raft id {}", member.raft_id),

@@ -37,13 +37,13 @@ impl State {
     /// Returns the reason for refusing writes that need disk space, if there is one.
     pub fn no_room(&self) -> Option<DiskPressure> {
         let managers: Vec<_> = self.nodes().filter(|it| it.member.is_some()).collect();
-        let with_room = managers.iter().filter(|it| has_room(it)).count();
+        let with_space = managers.iter().filter(|it| has_room(it)).count();
         let short = managers.iter().filter_map(|it| {
             let shortage = it.description.condition.shortage.clone()?;
             Some((it.name_text().to_owned(), shortage))
         });
         let short: Vec<_> = short.collect();
-        let is_majority = 2 * with_room > managers.len();
+        let is_majority = 2 * with_space > managers.len();
         (!is_majority && !short.is_empty()).then_some(DiskPressure(short))
     }
 
@@ -53,8 +53,8 @@ impl State {
         // Return early, because this is called on every state change.
         self.node(leader)?.description.condition.shortage.as_ref()?;
         let mut others = self.nodes();
-        let heir = others.find(|it| it.member.is_some() && has_room(it));
-        heir.map(|it| it.id)
+        let successor = others.find(|it| it.member.is_some() && has_room(it));
+        successor.map(|it| it.id)
     }
 }
 

@@ -149,7 +149,7 @@ impl Tasks {
     }
 
     /// Returns whether `id` is valid and unused for a new task of `service`.
-    pub(crate) fn may_be_called(&self, id: TaskId, service: ServiceId) -> bool {
+    pub(crate) fn is_valid_new_id(&self, id: TaskId, service: ServiceId) -> bool {
         // A collision with another service's ID suffix is practically impossible, but is still
         // rejected.
         let fits = |siblings: &OfService| {
@@ -159,14 +159,14 @@ impl Tasks {
         id.family() == service.family() && self.by_service.get(&id.family()).is_none_or(fits)
     }
 
-    /// Inserts new tasks of one service, whose IDs must be distinct and have passed `may_be_called`.
+    /// Inserts new tasks of one service, whose IDs must be distinct and have passed `is_valid_new_id`.
     pub(crate) fn insert_all(&mut self, tasks: Vec<Arc<Task>>) {
         let Some(family) = tasks.first().map(|task| task.id.family()) else {
             return;
         };
         for task in &tasks {
             if let Some(node) = task.node {
-                self.put_on(node, task);
+                self.add_to_node(node, task);
             }
             self.count_unplaced(task.service, 0, u64::from(task.is_unplaced()));
         }
@@ -198,7 +198,7 @@ impl Tasks {
                 self.change_node(share.node, |on| on.subtract(&task, share));
             }
             match task.node.filter(|_| !had_node) {
-                Some(node) => self.put_on(node, &task),
+                Some(node) => self.add_to_node(node, &task),
                 None => {
                     if let Some(share) = has {
                         self.change_node(share.node, |on| on.add(&task, share));
@@ -223,13 +223,13 @@ impl Tasks {
         }
         self.count -= 1;
         if let Some(node) = task.node {
-            self.take_from(node, &task);
+            self.remove_from_node(node, &task);
         }
         self.count_unplaced(task.service, u64::from(task.is_unplaced()), 0);
         Some(task)
     }
 
-    fn put_on(&mut self, node: NodeId, task: &Task) {
+    fn add_to_node(&mut self, node: NodeId, task: &Task) {
         let put = |on: &mut OnNode| {
             on.tasks.insert(task.id);
             if let Some(share) = Share::of(task) {
@@ -244,7 +244,7 @@ impl Tasks {
         self.by_node.insert_all(vec![(node, Arc::new(on))]);
     }
 
-    fn take_from(&mut self, node: NodeId, task: &Task) {
+    fn remove_from_node(&mut self, node: NodeId, task: &Task) {
         let Some(on) = self.by_node.get_mut(node).map(Arc::make_mut) else {
             return;
         };

@@ -131,7 +131,7 @@ fn a_thousand_tasks_fit_into_a_network_of_the_default_length() {
 }
 
 /// A network with IPv6, of that subnet or of any.
-fn dual(name: &str, subnets: &[&str]) -> NetworkSpec {
+fn dual_stack(name: &str, subnets: &[&str]) -> NetworkSpec {
     let mut spec = NetworkSpec {
         name: name.to_owned(),
         enable_ipv6: true,
@@ -148,9 +148,13 @@ fn dual(name: &str, subnets: &[&str]) -> NetworkSpec {
 #[test]
 fn networks_with_ipv6_have_subnets_of_their_own() {
     let mut log = Log::started();
-    create_spec(&mut log, 2, dual("a", &[]));
-    create_spec(&mut log, 3, dual("b", &[]));
-    create_spec(&mut log, 4, dual("c", &["10.9.0.0/24", "fd00:9::/64"]));
+    create_spec(&mut log, 2, dual_stack("a", &[]));
+    create_spec(&mut log, 3, dual_stack("b", &[]));
+    create_spec(
+        &mut log,
+        4,
+        dual_stack("c", &["10.9.0.0/24", "fd00:9::/64"]),
+    );
     create_network(&mut log, 5, "plain", "");
     let subnet = |id| log.state.network(network(id)).unwrap().subnet6;
     let ingress = log.state.ingress().unwrap().subnet6;
@@ -167,16 +171,16 @@ fn networks_with_ipv6_have_subnets_of_their_own() {
     let twin = twin.twin([10, 9, 0, 17].into()).unwrap();
     assert_eq!(twin.to_string(), "fd00:9::11");
 
-    let why = rejected(create_spec(&mut log, 6, dual("d", &["fd00:9::/48"])));
+    let why = rejected(create_spec(&mut log, 6, dual_stack("d", &["fd00:9::/48"])));
     assert!(matches!(why, Rejected::Subnet6Overlaps { .. }), "{why}");
-    let small = dual("e", &["10.8.0.0/24", "fd00:8::/121"]);
+    let small = dual_stack("e", &["10.8.0.0/24", "fd00:8::/121"]);
     let why = rejected(create_spec(&mut log, 7, small));
-    let says = "fd00:8::/121 has fewer addresses than 10.8.0.0/24";
-    assert!(why.to_string().contains(says), "{why}");
+    let message = "fd00:8::/121 has fewer addresses than 10.8.0.0/24";
+    assert!(why.to_string().contains(message), "{why}");
 }
 
 #[test]
-fn connections_over_ipv6_go_to_tasks_that_take_them() {
+fn ipv6_connections_go_only_to_ipv6_capable_tasks() {
     let mut log = Log::started();
     log.create(1, publishing(named("web"), 80, PublishMode::Ingress));
     for id in 1..3 {

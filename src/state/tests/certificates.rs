@@ -46,17 +46,17 @@ impl Log {
     }
 
     /// Reports that a node has a certificate that meets the current requirements.
-    fn certified(&mut self, id: u128) {
+    fn report_certificate(&mut self, id: u128) {
         let mut description = self.state.node(node(id)).unwrap().description.clone();
         description.certificate = Some(NodeCertificate {
             since: self.cluster().certificates_since,
             expires_at: Timestamp(self.now + 1_000),
             ..NodeCertificate::default()
         });
-        self.news(id, None, Some(description));
+        self.observe_node(id, None, Some(description));
     }
 
-    fn news(
+    fn observe_node(
         &mut self,
         id: u128,
         state: Option<(NodeState, String)>,
@@ -70,7 +70,7 @@ impl Log {
         }]));
     }
 
-    fn trusts(&self, id: u128) -> crate::objects::certificate::AssignedTrust {
+    fn assigned_trust(&self, id: u128) -> crate::objects::certificate::AssignedTrust {
         let assignment = self
             .state
             .assignment(node(id), Stamp::default(), &[].into());
@@ -79,7 +79,7 @@ impl Log {
 }
 
 /// Returns a cluster of two nodes with certificates, and join tokens in Docker's format.
-fn settled() -> Log {
+fn certified_cluster() -> Log {
     let mut log = Log::started();
     log.worker(2);
     let version = log.cluster().meta.version;
@@ -91,24 +91,24 @@ fn settled() -> Log {
         manager_token: Some("SWMTKN-1-old-m".to_owned()),
         unlock_key: None,
     });
-    log.certified(1);
-    log.certified(2);
+    log.report_certificate(1);
+    log.report_certificate(2);
     log
 }
 
 #[test]
-fn a_root_goes_when_every_node_has_a_certificate_under_the_next() {
-    let mut log = settled();
+fn old_root_is_dropped_once_all_nodes_have_rotated() {
+    let mut log = certified_cluster();
     log.apply(Op::CreateToken(Box::new(token(1, None))));
     log.change_root(root("B"));
     let since = log.cluster().certificates_since;
     assert_eq!(
-        log.trusts(2).since,
+        log.assigned_trust(2).since,
         since,
         "nodes must renew their certificates"
     );
-    log.certified(1);
-    log.news(2, Some((NodeState::Down, String::new())), None);
+    log.report_certificate(1);
+    log.observe_node(2, Some((NodeState::Down, String::new())), None);
     log.end_rotation();
     assert_eq!(
         log.cluster().authority.root_pem,
@@ -122,7 +122,7 @@ fn a_root_goes_when_every_node_has_a_certificate_under_the_next() {
         .collect();
     assert_eq!(waiting, [node(2)]);
 
-    log.certified(2);
+    log.report_certificate(2);
     log.end_rotation();
     let cluster = log.cluster();
     assert_eq!(cluster.authority.root_pem, "B");
@@ -140,7 +140,7 @@ fn a_root_goes_when_every_node_has_a_certificate_under_the_next() {
 }
 
 /// Starts an emergency rotation.
-fn supplant(log: &mut Log) {
+fn start_emergency_rotation(log: &mut Log) {
     let RootChange::Replace(next) = root("B") else {
         unreachable!("it replaces the root");
     };
@@ -152,18 +152,18 @@ fn supplant(log: &mut Log) {
 }
 
 #[test]
-fn in_an_emergency_the_root_goes_without_nodes_that_are_down() {
-    let mut log = settled();
+fn emergency_rotation_does_not_wait_for_down_nodes() {
+    let mut log = certified_cluster();
     log.worker(3);
-    log.certified(3);
+    log.report_certificate(3);
     log.apply(Op::CreateToken(Box::new(token(1, None))));
-    log.news(2, Some((NodeState::Down, String::new())), None);
-    supplant(&mut log);
+    log.observe_node(2, Some((NodeState::Down, String::new())), None);
+    start_emergency_rotation(&mut log);
     assert_eq!(log.cluster().tokens.len(), 0, "they may be compromised");
-    log.certified(1);
+    log.report_certificate(1);
     log.end_rotation();
     assert_eq!(log.cluster().authority.root_pem, "root", "node 3 is there");
-    log.certified(3);
+    log.report_certificate(3);
     log.end_rotation();
 
     let cluster = log.cluster();
@@ -173,7 +173,7 @@ fn in_an_emergency_the_root_goes_without_nodes_that_are_down() {
         "no cross-signed chain from the previous root remains"
     );
     assert_eq!(cluster.join_tokens.worker, "SWMTKN-1-new-fresh");
-    assert!(log.trusts(3).former_is_lost);
+    assert!(log.assigned_trust(3).former_is_lost);
     let cut_off = |log: &Log| -> Vec<u128> {
         let nodes = log.state.nodes().filter(|it| log.state.is_cut_off(it));
         nodes.map(|it| it.id.bits()).collect()
@@ -182,29 +182,29 @@ fn in_an_emergency_the_root_goes_without_nodes_that_are_down() {
     // The cut-off node does not block later rotations, and is an ordinary node once it has
     // returned.
     log.change_root(root("C"));
-    log.certified(1);
-    log.certified(3);
+    log.report_certificate(1);
+    log.report_certificate(3);
     log.end_rotation();
     assert_eq!(log.cluster().authority.root_pem, "C");
-    assert!(!log.trusts(3).former_is_lost);
-    log.certified(2);
+    assert!(!log.assigned_trust(3).former_is_lost);
+    log.report_certificate(2);
     assert_eq!(cut_off(&log), [0_u128; 0]);
 }
 
 #[test]
-fn an_emergency_waits_ten_seconds_for_nodes_and_for_ever_for_a_majority() {
-    let mut log = settled();
-    supplant(&mut log);
-    log.certified(1);
+fn emergency_rotation_times_out_for_nodes_but_requires_a_majority() {
+    let mut log = certified_cluster();
+    start_emergency_rotation(&mut log);
+    log.report_certificate(1);
     log.end_rotation();
     assert_eq!(log.cluster().authority.root_pem, "root", "node 2 is there");
     log.now += 10_000_000_000;
     log.end_rotation();
     assert_eq!(log.cluster().authority.root_pem, "B");
 
-    let mut log = settled();
-    supplant(&mut log);
-    log.certified(2);
+    let mut log = certified_cluster();
+    start_emergency_rotation(&mut log);
+    log.report_certificate(2);
     log.now += 60_000_000_000;
     log.end_rotation();
     assert_eq!(
@@ -215,8 +215,8 @@ fn an_emergency_waits_ten_seconds_for_nodes_and_for_ever_for_a_majority() {
 }
 
 #[test]
-fn a_node_is_its_key() {
-    let mut log = settled();
+fn node_is_identified_by_its_certificate_key() {
+    let mut log = certified_cluster();
     let is_known_by = |log: &Log, key| log.state.node(node(2)).unwrap().is_known_by(key);
     assert!(is_known_by(&log, "aa"), "none is known yet");
     let mut description = log.state.node(node(2)).unwrap().description.clone();
@@ -224,7 +224,7 @@ fn a_node_is_its_key() {
         key: "aa".to_owned(),
         ..NodeCertificate::default()
     });
-    log.news(2, None, Some(description));
+    log.observe_node(2, None, Some(description));
     assert!(is_known_by(&log, "aa"));
     assert!(!is_known_by(&log, "bb"));
 }
@@ -232,11 +232,11 @@ fn a_node_is_its_key() {
 #[test]
 fn departed_or_removed_node_blocks_nothing() {
     for leaves in [true, false] {
-        let mut log = settled();
+        let mut log = certified_cluster();
         log.change_root(root("B"));
-        log.certified(1);
+        log.report_certificate(1);
         if leaves {
-            log.news(
+            log.observe_node(
                 2,
                 Some((NodeState::Down, NodeStatus::LEFT.to_owned())),
                 None,
@@ -253,13 +253,13 @@ fn departed_or_removed_node_blocks_nothing() {
 }
 
 #[test]
-fn a_rotation_is_called_off_or_overtaken() {
-    let mut log = settled();
+fn root_rotation_can_be_cancelled_or_superseded() {
+    let mut log = certified_cluster();
     let nothing = rejected(log.change_root(RootChange::Keep));
     assert!(matches!(nothing, Rejected::Invalid { .. }), "{nothing}");
     log.change_root(root("B"));
-    log.certified(1);
-    log.certified(2);
+    log.report_certificate(1);
+    log.report_certificate(2);
     let first = log.cluster().rotation.as_ref().unwrap().since;
     log.change_root(root("C"));
     // A proposer with stale state tries to end the first rotation.
@@ -282,7 +282,7 @@ fn a_rotation_is_called_off_or_overtaken() {
 
 #[test]
 fn only_a_certificate_lifetime_change_is_pushed_at_once() {
-    let mut log = settled();
+    let mut log = certified_cluster();
     let mut update = |life: Option<Nanos>, history: i64| {
         let mut spec = log.cluster().spec.clone();
         spec.ca_config.node_cert_expiry = life;
@@ -295,7 +295,7 @@ fn only_a_certificate_lifetime_change_is_pushed_at_once() {
             manager_token: None,
             unlock_key: None,
         });
-        log.trusts(2).since
+        log.assigned_trust(2).since
     };
     assert_eq!(update(None, 3), 0);
     // Docker's client sends the default when the user specified nothing.
@@ -306,26 +306,30 @@ fn only_a_certificate_lifetime_change_is_pushed_at_once() {
 }
 
 #[test]
-fn a_removed_node_is_turned_away_for_as_long_as_its_certificate_may_be_good() {
-    let mut log = settled();
+fn removed_node_stays_revoked_until_its_certificate_expires() {
+    let mut log = certified_cluster();
     log.worker(3);
     log.apply(Op::RemoveNode {
         id: node(2),
         force: true,
     });
     assert_eq!(log.cluster().turned_away().next(), Some(node(2)));
-    assert_eq!(log.trusts(3).revoked, [node(2)]);
+    assert_eq!(log.assigned_trust(3).revoked, [node(2)]);
     log.now += 100 * 24 * 3_600 * 1_000_000_000;
     log.apply(Op::RemoveNode {
         id: node(3),
         force: true,
     });
-    assert_eq!(log.trusts(1).revoked, [node(3)], "the other's has expired");
+    assert_eq!(
+        log.assigned_trust(1).revoked,
+        [node(3)],
+        "the other's has expired"
+    );
 }
 
 #[test]
 fn node_removed_during_rotation_is_rejected_under_the_new_root() {
-    let mut log = settled();
+    let mut log = certified_cluster();
     for id in 3..=5 {
         log.worker(id);
     }
@@ -338,7 +342,7 @@ fn node_removed_during_rotation_is_rejected_under_the_new_root() {
     remove(&mut log, 2);
     log.change_root(root("B"));
     for id in [1, 3, 4, 5] {
-        log.certified(id);
+        log.report_certificate(id);
     }
     remove(&mut log, 3);
     log.end_rotation();
@@ -346,14 +350,14 @@ fn node_removed_during_rotation_is_rejected_under_the_new_root() {
     log.now += 2 * 3_600 * 1_000_000_000;
     remove(&mut log, 4);
     assert_eq!(
-        log.trusts(5).revoked,
+        log.assigned_trust(5).revoked,
         [node(4), node(3)],
         "the certificate of node 2 was issued only under the previous root"
     );
 }
 
 #[test]
-fn a_lost_manager_that_votes_again_is_turned_away_when_it_is_removed() {
+fn rejoined_lost_manager_is_revoked_on_removal() {
     let mut log = Log::started();
     let member = |id, raft_id| Op::SetMember {
         node: node(id),

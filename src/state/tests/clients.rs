@@ -18,7 +18,7 @@ fn client(id: u128, expires_at: i64) -> Op {
 }
 
 #[test]
-fn a_snapshot_remembers_where_managers_answer() {
+fn snapshot_keeps_the_remote_api_settings() {
     let mut log = Log::started();
     let own =
         serde_json::json!({"RemoteAPI": {"Port": 2376, "Names": ["a"]}, "OperatorMounts": ["/a"]});
@@ -43,13 +43,13 @@ fn a_snapshot_remembers_where_managers_answer() {
 }
 
 #[test]
-fn a_name_is_free_again_once_its_client_is_locked_out() {
+fn client_name_is_reusable_after_revocation() {
     let mut log = Log::started();
     let first = ClientId::from_bits(1);
     let second = ClientId::from_bits(2);
     let expires_at = log.now + 10_000;
-    let made = log.apply(client(1, expires_at));
-    assert_eq!(log.apply(client(1, expires_at)), made, "proposed again");
+    let created = log.apply(client(1, expires_at));
+    assert_eq!(log.apply(client(1, expires_at)), created, "proposed again");
     let taken = Rejected::NameTaken {
         kind: Kind::Client,
         name: "alice".to_owned(),

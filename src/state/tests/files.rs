@@ -58,20 +58,20 @@ pub(super) fn renew(log: &mut Log, former: u128, id: u128, name: &str) -> Reply 
 }
 
 /// Returns the files that a service refers to.
-fn referred(state: &State, id: u128) -> Vec<FileId> {
+fn referenced_files(state: &State, id: u128) -> Vec<FileId> {
     let spec = &state.service(service(id)).expect("the service").spec;
     let files = spec.task_template.container_spec.files();
     files.map(|file| file.id).collect()
 }
 
-fn given(state: &State, to: u128) -> BTreeSet<FileId> {
+fn assigned_files(state: &State, to: u128) -> BTreeSet<FileId> {
     let assignment = state.assignment(node(to), Stamp::default(), &BTreeSet::new());
     let files = assignment.expect("an assignment").files;
     files.into_iter().map(|file| file.id).collect()
 }
 
 #[test]
-fn a_node_gets_a_secret_only_until_the_tasks_container_is_made() {
+fn secret_is_assigned_only_until_the_container_is_created() {
     let mut log = Log::started();
     log.worker(2);
     create(&mut log, 1, "a", "one");
@@ -80,12 +80,12 @@ fn a_node_gets_a_secret_only_until_the_tasks_container_is_made() {
     log.create(2, with_secret(named("api"), 2, "b"));
     log.placed(1, 1, 1, 1);
     log.placed(1, 2, 1, 2);
-    assert_eq!(given(&log.state, 1), [secret(1).into()].into());
-    assert_eq!(given(&log.state, 2), [secret(2).into()].into());
+    assert_eq!(assigned_files(&log.state, 1), [secret(1).into()].into());
+    assert_eq!(assigned_files(&log.state, 2), [secret(2).into()].into());
     log.report(task(1), TaskState::Ready);
-    assert_eq!(given(&log.state, 1).len(), 1);
+    assert_eq!(assigned_files(&log.state, 1).len(), 1);
     log.report(task(1), TaskState::Starting);
-    assert!(given(&log.state, 1).is_empty());
+    assert!(assigned_files(&log.state, 1).is_empty());
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn services_move_to_the_new_version_in_one_step_and_can_return() {
     let before = log.version_of(3);
     assert!(matches!(renew(&mut log, 1, 2, "a"), Reply::Written { .. }));
     for id in [1, 2] {
-        assert_eq!(referred(&log.state, id), [secret(2).into()]);
+        assert_eq!(referenced_files(&log.state, id), [secret(2).into()]);
         let rollout = log.state.service(service(id)).unwrap().rollout.clone();
         assert!(rollout.is_some_and(|rollout| rollout.state.is_active()));
     }
@@ -118,10 +118,10 @@ fn services_move_to_the_new_version_in_one_step_and_can_return() {
     let id = service(1);
     let steer = ServiceAction::RollBackTo { revision: 1 };
     log.apply(Op::SteerService { id, steer });
-    assert_eq!(referred(&log.state, 1), [secret(1).into()]);
+    assert_eq!(referenced_files(&log.state, 1), [secret(1).into()]);
     renew(&mut log, 2, 3, "a");
     for id in [1, 2] {
-        assert_eq!(referred(&log.state, id), [secret(3).into()]);
+        assert_eq!(referenced_files(&log.state, id), [secret(3).into()]);
     }
     let used = rejected(log.apply(Op::RemoveSecret { id: secret(3) }));
     let services = vec!["web".to_owned(), "api".to_owned()];

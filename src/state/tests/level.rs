@@ -154,7 +154,7 @@ fn a_demoted_manager_is_waited_for_until_it_has_no_vote() {
 }
 
 #[test]
-fn a_cluster_can_be_held_where_it_is() {
+fn hold_level_prevents_a_level_raise() {
     let mut log = older_managers(1);
     log.upgrade(1);
     let cluster = log.state.cluster().expect("a cluster");
@@ -216,7 +216,7 @@ fn descriptions_sent_ahead_of_a_raise_count_unless_their_node_has_changed() {
 }
 
 #[test]
-fn managers_that_are_too_old_are_not_made_and_workers_are() {
+fn old_nodes_are_accepted_as_workers_but_not_as_managers() {
     let mut log = Log::started();
     assert_eq!(log.state.level(), ClusterVersion::NEWEST);
     let worker = Op::AddNode(Box::new(older(2, Role::Worker)));
@@ -234,7 +234,7 @@ fn managers_that_are_too_old_are_not_made_and_workers_are() {
 }
 
 #[test]
-fn nothing_is_kept_that_managers_of_the_first_level_would_not_keep() {
+fn revocations_are_not_stored_at_level_1() {
     let mut log = older_managers(1);
     log.worker(2);
     log.observe(2, NodeState::Down);

@@ -24,7 +24,7 @@ fn subnets_do_not_overlap() {
 }
 
 #[test]
-fn a_network_in_use_stays() {
+fn network_in_use_cannot_be_removed() {
     let mut log = Log::started();
     create_network(&mut log, 2, "app", "");
     log.create(1, on_network(named("web"), 2));
@@ -53,7 +53,7 @@ fn task_also_needs_a_free_address_for_its_node() {
 }
 
 #[test]
-fn the_mesh_has_one_network_and_can_have_another() {
+fn ingress_network_is_unique_and_replaceable() {
     let mut log = Log::started();
     let ingress = log.state.ingress().unwrap().id;
     let other = NetworkSpec {
@@ -144,7 +144,7 @@ fn services_share_a_port_at_different_addresses() {
 }
 
 #[test]
-fn connections_are_held_to_tasks_that_stop_and_not_to_those_of_a_node_that_is_down() {
+fn connections_are_kept_for_stopping_tasks_but_not_on_down_nodes() {
     let mut log = Log::started();
     create_network(&mut log, 8, "app", "");
     log.create(1, on_network(named("web"), 8));

@@ -27,7 +27,7 @@ impl Log {
         members.map(|it| it.id.bits()).collect()
     }
 
-    fn former(&self) -> Vec<u128> {
+    fn former_managers(&self) -> Vec<u128> {
         let cluster = self.state.cluster().expect("a cluster");
         let previous = cluster.former_managers.iter();
         previous.map(|it| it.node.bits()).collect()
@@ -49,7 +49,10 @@ fn three_managers() -> Log {
 fn survivor_is_the_only_member_and_the_others_are_notified_individually() {
     let mut log = three_managers();
     log.recover(1);
-    assert_eq!((log.members(), log.former()), (vec![1], vec![2, 3]));
+    assert_eq!(
+        (log.members(), log.former_managers()),
+        (vec![1], vec![2, 3])
+    );
     for id in [2, 3] {
         let other = log.state.node(node(id)).expect("a node");
         assert_eq!(
@@ -59,7 +62,7 @@ fn survivor_is_the_only_member_and_the_others_are_notified_individually() {
         );
     }
     log.apply(Op::FormerManagerTold { node: node(2) });
-    assert_eq!(log.former(), [3]);
+    assert_eq!(log.former_managers(), [3]);
     let again = log.apply(Op::FormerManagerTold { node: node(2) });
     assert!(matches!(rejected(again), Rejected::NotFound { .. }));
 }
@@ -83,10 +86,13 @@ fn ids_of_lost_tasks_are_not_reused() {
 }
 
 #[test]
-fn a_node_that_was_not_there_takes_over_from_a_backup() {
+fn new_node_recovers_the_cluster_from_a_backup() {
     let mut log = three_managers();
     log.recover(4);
-    assert_eq!((log.members(), log.former()), (vec![4], vec![1, 2, 3]));
+    assert_eq!(
+        (log.members(), log.former_managers()),
+        (vec![4], vec![1, 2, 3])
+    );
 }
 
 #[test]
@@ -94,11 +100,14 @@ fn survivor_is_no_longer_a_former_manager() {
     let mut log = three_managers();
     log.recover(1);
     log.recover(2);
-    assert_eq!((log.members(), log.former()), (vec![2], vec![3, 1]));
+    assert_eq!(
+        (log.members(), log.former_managers()),
+        (vec![2], vec![3, 1])
+    );
 }
 
 #[test]
-fn a_removed_one_is_turned_away_when_it_knows_that_its_group_is_over() {
+fn removed_former_manager_is_revoked_once_notified() {
     let mut log = three_managers();
     log.recover(1);
     log.observe(2, crate::objects::node::NodeState::Down);
@@ -106,18 +115,18 @@ fn a_removed_one_is_turned_away_when_it_knows_that_its_group_is_over() {
         id: node(2),
         force: true,
     });
-    let turned_away = |log: &Log| -> Vec<NodeId> {
+    let revoked = |log: &Log| -> Vec<NodeId> {
         let cluster = log.state.cluster().expect("a cluster");
         cluster.turned_away().collect()
     };
     assert!(log.state.node(node(2)).is_none());
-    assert_eq!(turned_away(&log), []);
+    assert_eq!(revoked(&log), []);
     log.apply(Op::FormerManagerTold { node: node(2) });
-    assert_eq!(turned_away(&log), [node(2)]);
+    assert_eq!(revoked(&log), [node(2)]);
 }
 
 #[test]
-fn without_a_cluster_there_is_nothing_to_recover() {
+fn recovery_requires_a_cluster() {
     let mut log = Log::default();
     let reply = log.recover(1);
     assert_eq!(rejected(reply), Rejected::NoCluster);

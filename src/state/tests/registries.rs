@@ -7,7 +7,7 @@ use crate::assignment::{AssignedLogin, Stamp};
 use crate::objects::registry::Credential;
 use crate::objects::registry_auth::RegistryAuth;
 
-fn known(registry: &str, password: &'static str) -> Op {
+fn set_registry(registry: &str, password: &'static str) -> Op {
     Op::SetRegistry {
         name: registry.to_owned(),
         credential: Credential::Login {
@@ -32,7 +32,7 @@ fn login(of: u128, auth: Option<&'static str>, helper: Option<&str>) -> Assigned
 }
 
 #[test]
-fn a_service_without_a_login_has_the_clusters() {
+fn service_without_a_login_uses_the_cluster_registry_login() {
     let mut log = Log::started();
     log.ready(1);
     log.create(1, image(named("web"), "a.b/web:1"));
@@ -49,9 +49,9 @@ fn a_service_without_a_login_has_the_clusters() {
     let own = login(2, Some("own"), None);
     assert_eq!(assigned(&log), std::slice::from_ref(&own));
 
-    log.apply(known("c.d", "other"));
+    log.apply(set_registry("c.d", "other"));
     let before = log.state.touched().assignments();
-    log.apply(known("a.b", "first"));
+    log.apply(set_registry("a.b", "first"));
     assert!(
         log.state.touched().assignments() > before,
         "assignments were not marked as changed"

@@ -49,14 +49,14 @@ pub(super) fn rejected(reply: Reply) -> Rejected {
 }
 
 #[test]
-fn a_cluster_is_made_once() {
+fn second_cluster_init_is_rejected() {
     let mut log = Log::started();
     assert_eq!(rejected(log.apply(init())), Rejected::ClusterExists);
     assert!(log.state.ingress().is_some());
 }
 
 #[test]
-fn a_cluster_that_cannot_be_made_whole_is_not_made_at_all() {
+fn failed_cluster_init_is_atomic() {
     let mut log = Log::default();
     log.apply(Op::AddNode(Box::new(add_node(1, Role::Manager))));
     let why = rejected(log.apply(init()));
@@ -65,18 +65,18 @@ fn a_cluster_that_cannot_be_made_whole_is_not_made_at_all() {
 }
 
 #[test]
-fn times_order_commands_even_when_clocks_go_back() {
+fn command_timestamps_are_monotonic_when_clocks_go_back() {
     let mut log = Log::started();
     log.create(1, named("a"));
     log.now -= 1_000_000;
     log.create(2, named("b"));
-    let made = |id| log.state.service(service(id)).unwrap().meta.created_at;
-    assert!(made(2) > made(1));
-    assert_eq!(log.state.clock(), made(2));
+    let created_at = |id| log.state.service(service(id)).unwrap().meta.created_at;
+    assert!(created_at(2) > created_at(1));
+    assert_eq!(log.state.clock(), created_at(2));
 }
 
 #[test]
-fn a_node_that_is_added_again_is_the_same_node() {
+fn adding_a_node_is_idempotent() {
     let mut log = Log::started();
     let add = || Op::AddNode(Box::new(add_node(2, Role::Worker)));
     let first = log.apply(add());
@@ -87,7 +87,7 @@ fn a_node_that_is_added_again_is_the_same_node() {
 }
 
 #[test]
-fn a_removed_nodes_tasks_are_given_up() {
+fn node_removal_orphans_its_tasks() {
     let mut log = Log::started();
     log.worker(2);
     log.create(1, named("web"));
@@ -102,7 +102,7 @@ fn a_removed_nodes_tasks_are_given_up() {
 }
 
 #[test]
-fn the_last_manager_stays() {
+fn last_manager_cannot_be_removed() {
     let mut log = Log::started();
     log.worker(2);
     let why = rejected(log.apply(Op::RemoveNode {
@@ -113,7 +113,7 @@ fn the_last_manager_stays() {
 }
 
 #[test]
-fn a_node_is_down_since_it_was_first_seen_to_be() {
+fn node_down_time_is_that_of_the_first_observation() {
     let mut log = Log::started();
     log.observe(1, NodeState::Down);
     let since = log.state.node(node(1)).unwrap().status.since;
@@ -122,7 +122,7 @@ fn a_node_is_down_since_it_was_first_seen_to_be() {
 }
 
 #[test]
-fn check_finds_what_is_wrong() {
+fn state_check_detects_violations() {
     let mut log = Log::started();
     create_network(&mut log, 2, "app", "");
     log.create(
@@ -160,10 +160,12 @@ fn check_finds_what_is_wrong() {
     }));
     assert!(broken(&|state| {
         let web = state.services.get(&service(1)).unwrap().clone();
-        let mut twin = std::sync::Arc::unwrap_or_clone(web);
-        twin.id = service(2);
-        twin.endpoint.virtual_addresses.clear();
-        state.services.insert(service(2), std::sync::Arc::new(twin));
+        let mut duplicate = std::sync::Arc::unwrap_or_clone(web);
+        duplicate.id = service(2);
+        duplicate.endpoint.virtual_addresses.clear();
+        state
+            .services
+            .insert(service(2), std::sync::Arc::new(duplicate));
         state.rebuild_indexes();
     }));
 }

@@ -119,7 +119,7 @@ fn recording_peaks_does_not_change_the_version() {
 }
 
 #[test]
-fn a_service_returns_to_another_spec_with_the_tasks_that_it_has() {
+fn rollback_keeps_the_autoscaled_replica_count() {
     let mut log = autoscaled();
     update(&mut log, 1, ServiceChange::Spec(of(Some(3), "b")));
     let seen = written(&log);

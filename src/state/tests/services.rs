@@ -14,7 +14,7 @@ fn first_rollout(log: &Log) -> Rollout {
 }
 
 #[test]
-fn names_are_taken_once_and_free_again_after_removal() {
+fn service_names_are_unique_and_reusable_after_removal() {
     let mut log = Log::started();
     log.create(1, named("web"));
     let why = rejected(log.create(2, named("web")));
@@ -27,12 +27,12 @@ fn names_are_taken_once_and_free_again_after_removal() {
 }
 
 #[test]
-fn a_service_that_was_removed_is_not_made_again_by_the_same_request() {
+fn retried_create_does_not_recreate_a_removed_service() {
     let mut log = Log::started();
-    let made = log.create(1, named("web"));
+    let created = log.create(1, named("web"));
     log.running(1, 1, 1);
     log.apply(Op::RemoveService { id: service(1) });
-    assert_eq!(log.create(1, named("web")), made);
+    assert_eq!(log.create(1, named("web")), created);
     assert!(log.state.service(service(1)).is_none());
     assert_eq!(check(&log.state), []);
 }
@@ -62,7 +62,7 @@ fn tasks_of_a_removed_service_stop_according_to_its_spec() {
 }
 
 #[test]
-fn an_update_names_the_version_it_read() {
+fn update_requires_the_current_version() {
     let mut log = Log::started();
     log.create(1, named("web"));
     let current = log.version_of(1);
@@ -100,7 +100,7 @@ fn status_changes_do_not_make_a_spec_version_stale() {
 }
 
 #[test]
-fn a_change_of_scale_is_no_rollout_and_a_change_of_image_is() {
+fn image_change_starts_a_rollout_but_scaling_does_not() {
     let mut log = Log::started();
     log.create(1, image(named("web"), "a"));
     let first = log.state.service(service(1)).unwrap().spec_version;
@@ -120,7 +120,7 @@ fn a_change_of_scale_is_no_rollout_and_a_change_of_image_is() {
 }
 
 #[test]
-fn a_rollback_gives_tasks_their_own_version_back() {
+fn rollback_restores_the_previous_spec_version() {
     let mut log = Log::started();
     log.create(1, image(named("web"), "a"));
     let first = log.state.service(service(1)).unwrap().spec_version;
@@ -142,7 +142,7 @@ fn a_rollback_gives_tasks_their_own_version_back() {
 }
 
 #[test]
-fn there_is_nothing_to_roll_back_to_before_the_first_update() {
+fn rollback_before_the_first_update_is_rejected() {
     let mut log = Log::started();
     log.create(1, image(named("web"), "a"));
     let why = rejected(update(&mut log, 1, ServiceChange::RollBack));

@@ -7,7 +7,7 @@ use crate::objects::service::{Rollout, RolloutState};
 use crate::objects::task::TaskState;
 
 #[test]
-fn plans_are_skipped_where_the_state_has_moved_on() {
+fn stale_plan_changes_are_skipped() {
     let mut log = Log::started();
     log.worker(2);
     log.create(1, named("web"));

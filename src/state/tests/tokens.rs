@@ -28,14 +28,14 @@ fn join(with: u128, id: u128, role: Role) -> Op {
 }
 
 #[test]
-fn of_a_hundred_nodes_with_a_token_for_one_one_gets_in() {
+fn single_use_token_admits_exactly_one_node() {
     let mut log = Log::started();
     log.apply(Op::CreateToken(Box::new(token(1, Some(1)))));
     let replies: Vec<Reply> = (10..110)
         .map(|id| log.apply(join(1, id, Role::Worker)))
         .collect();
-    let let_in = |reply: &&Reply| matches!(reply, Reply::Written { .. });
-    assert_eq!(replies.iter().filter(let_in).count(), 1);
+    let admitted = |reply: &&Reply| matches!(reply, Reply::Written { .. });
+    assert_eq!(replies.iter().filter(admitted).count(), 1);
     assert_eq!(log.state.nodes().len(), 2);
     // A retry whose first reply was lost: the node has already joined.
     assert!(matches!(
@@ -46,16 +46,16 @@ fn of_a_hundred_nodes_with_a_token_for_one_one_gets_in() {
 }
 
 #[test]
-fn a_token_for_three_lets_three_in() {
+fn token_admits_nodes_up_to_its_use_limit() {
     let mut log = Log::started();
     log.apply(Op::CreateToken(Box::new(token(1, Some(3)))));
     let replies = (10..20).map(|id| log.apply(join(1, id, Role::Worker)));
-    let let_in = replies.filter(|reply| matches!(reply, Reply::Written { .. }));
-    assert_eq!(let_in.count(), 3);
+    let admitted = replies.filter(|reply| matches!(reply, Reply::Written { .. }));
+    assert_eq!(admitted.count(), 3);
 }
 
 #[test]
-fn a_token_ends_with_its_time_its_removal_and_its_role() {
+fn token_is_rejected_when_expired_removed_or_for_another_role() {
     let mut log = Log::started();
     let ends = log.now + 10_000;
     let expiring = JoinToken {

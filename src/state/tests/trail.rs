@@ -22,7 +22,7 @@ fn origin(operation: u128) -> Origin {
 }
 
 impl Log {
-    fn ask(&mut self, origin: Origin, op: Op) -> Reply {
+    fn submit(&mut self, origin: Origin, op: Op) -> Reply {
         self.now += 1_000;
         let command = Command {
             origin: Some(Box::new(origin)),
@@ -31,13 +31,13 @@ impl Log {
         self.state.apply(self.state.index() + 1, command)
     }
 
-    fn ask_for(&mut self, operation: u128, id: u128, name: &str) -> Reply {
+    fn submit_create(&mut self, operation: u128, id: u128, name: &str) -> Reply {
         let create = Op::CreateService {
             login: None,
             id: service(id),
             spec: Box::new(named(name)),
         };
-        self.ask(origin(operation), create)
+        self.submit(origin(operation), create)
     }
 
     fn record(&self, operation: u128) -> &Record {
@@ -49,21 +49,25 @@ impl Log {
 #[test]
 fn request_is_applied_once() {
     let mut log = Log::started();
-    let made = log.ask_for(1, 1, "web");
-    let Reply::Written { version } = made else {
-        panic!("{made:?}");
+    let created = log.submit_create(1, 1, "web");
+    let Reply::Written { version } = created else {
+        panic!("{created:?}");
     };
     // First an internal re-proposal after a lost reply, then a client's retry with a new object ID.
-    assert_eq!(log.ask_for(1, 1, "web"), made);
+    assert_eq!(log.submit_create(1, 1, "web"), created);
     let operation = OperationId::from_bits(1);
     let again = Reply::Rejected(Rejected::DoneBefore { operation });
-    assert_eq!(log.ask_for(1, 2, "web"), again);
+    assert_eq!(log.submit_create(1, 2, "web"), again);
     assert_eq!(log.state.services().count(), 1);
 
     let remove = Op::RemoveService { id: service(1) };
-    assert_eq!(log.ask(origin(2), remove.clone()), Reply::Done);
-    assert_eq!(log.ask(origin(2), remove), Reply::Done);
-    assert_eq!(log.ask_for(1, 1, "web"), made, "it was removed since");
+    assert_eq!(log.submit(origin(2), remove.clone()), Reply::Done);
+    assert_eq!(log.submit(origin(2), remove), Reply::Done);
+    assert_eq!(
+        log.submit_create(1, 1, "web"),
+        created,
+        "it was removed since"
+    );
     assert_eq!(log.state.services().count(), 0);
 
     let record = log.record(1);
@@ -74,24 +78,24 @@ fn request_is_applied_once() {
 }
 
 #[test]
-fn a_refusal_is_remembered_too() {
+fn rejected_request_is_recorded() {
     let mut log = Log::started();
-    log.ask_for(1, 1, "web");
-    let refused = log.ask_for(2, 2, "web");
+    log.submit_create(1, 1, "web");
+    let refused = log.submit_create(2, 2, "web");
     let taken = Rejected::NameTaken {
         kind: Kind::Service,
         name: "web".to_owned(),
     };
     assert_eq!(refused, Reply::Rejected(taken.clone()));
     log.apply(Op::RemoveService { id: service(1) });
-    assert_eq!(log.ask_for(2, 3, "web"), refused);
+    assert_eq!(log.submit_create(2, 3, "web"), refused);
     assert_eq!(log.record(2).refused, Some(taken));
 }
 
 #[test]
 fn key_identifies_one_request() {
     let mut log = Log::started();
-    log.ask_for(1, 1, "web");
+    log.submit_create(1, 1, "web");
     let with = |digest| Origin {
         digest,
         ..origin(2)
@@ -100,24 +104,24 @@ fn key_identifies_one_request() {
         id: service(1),
         steer: ServiceAction::Stop,
     };
-    let stopped = log.ask(with(1), stop.clone());
-    assert_eq!(log.ask(with(1), stop), stopped);
+    let stopped = log.submit(with(1), stop.clone());
+    assert_eq!(log.submit(with(1), stop), stopped);
     let remove = Op::RemoveService { id: service(1) };
     let operation = OperationId::from_bits(2);
     let refused = Reply::Rejected(Rejected::KeyInUse { operation });
-    assert_eq!(log.ask(with(2), remove), refused);
+    assert_eq!(log.submit(with(2), remove), refused);
     assert_eq!(log.state.services().count(), 1);
 }
 
 #[test]
 fn actions_are_named_after_commands_and_contain_no_secret() {
     let mut log = Log::started();
-    log.ask_for(1, 1, "web");
+    log.submit_create(1, 1, "web");
     let steer = Op::SteerService {
         id: service(1),
         steer: ServiceAction::Stop,
     };
-    log.ask(origin(2), steer);
+    log.submit(origin(2), steer);
     let token = JoinToken {
         id: TokenId::from_bits(1),
         label: "rack-7".to_owned(),
@@ -128,7 +132,7 @@ fn actions_are_named_after_commands_and_contain_no_secret() {
         uses: None,
         used: 0,
     };
-    log.ask(origin(3), Op::CreateToken(Box::new(token)));
+    log.submit(origin(3), Op::CreateToken(Box::new(token)));
     let drain = Op::UpdateNode {
         id: node(1),
         version: log.state.node(node(1)).unwrap().meta.version,
@@ -139,17 +143,17 @@ fn actions_are_named_after_commands_and_contain_no_secret() {
         },
         drain_limit: None,
     };
-    log.ask(origin(4), drain);
+    log.submit(origin(4), drain);
     let named: Vec<(&str, &str)> = (2..=4)
         .map(|operation| log.record(operation))
         .map(|record| (&*record.action, &*record.name))
         .collect();
-    let wanted = [
+    let expected = [
         ("service stop", "web"),
         ("token create", "rack-7"),
         ("node drain", "n1"),
     ];
-    assert_eq!(named, wanted);
+    assert_eq!(named, expected);
     let written = format!("{:?}", log.state.trail());
     assert!(!written.contains("SWMTKN"), "{written}");
 }
@@ -170,34 +174,34 @@ fn a_refused_role_leaves_one_record() {
 }
 
 #[test]
-fn the_oldest_are_forgotten_and_it_is_known_since_when() {
+fn oldest_records_are_evicted_and_the_cutoff_is_kept() {
     let mut log = Log::started();
     let remove = || Op::RemoveService { id: service(9) };
-    log.ask_for(1, 1, "web");
-    let made_at = log.record(1).at;
+    log.submit_create(1, 1, "web");
+    let created_at = log.record(1).at;
     for operation in 2..=AuditLog::LENGTH {
-        log.ask(origin(operation as u128), remove());
+        log.submit(origin(operation as u128), remove());
     }
     assert_eq!(log.state.trail().forgotten(), None);
     let last = AuditLog::LENGTH as u128 + 1;
-    log.ask(origin(last), remove());
+    log.submit(origin(last), remove());
     let trail = log.state.trail();
-    assert_eq!(trail.forgotten(), Some(made_at));
+    assert_eq!(trail.forgotten(), Some(created_at));
     assert!(trail.find(OperationId::from_bits(1)).is_none());
     assert_eq!(trail.entries().count(), AuditLog::LENGTH);
     assert_eq!(trail.head().number, AuditLog::LENGTH as u64 + 1);
 
     let restored = State::from_snapshot(&log.state.to_snapshot().unwrap()).unwrap();
     assert_eq!(restored.trail().head(), trail.head());
-    assert_eq!(restored.trail().forgotten(), Some(made_at));
+    assert_eq!(restored.trail().forgotten(), Some(created_at));
     assert!(restored.trail().is_indexed());
 }
 
 /// Returns an audit log with a few records, and the lines of all but the last two.
-fn written_down() -> (AuditLog, Vec<String>) {
+fn log_with_lines() -> (AuditLog, Vec<String>) {
     let mut log = Log::started();
     for operation in 1..=8 {
-        log.ask_for(operation, operation, &format!("s{operation}"));
+        log.submit_create(operation, operation, &format!("s{operation}"));
     }
     let trail = log.state.trail().clone();
     let lines = trail.entries().take(6).map(|entry| line(entry)).collect();
@@ -206,9 +210,9 @@ fn written_down() -> (AuditLog, Vec<String>) {
 
 #[test]
 fn any_tampering_is_detected() {
-    let (trail, lines) = written_down();
+    let (trail, lines) = log_with_lines();
     let problems = |lines: &[String]| examine(&lines.join("\n"), &trail).problems;
-    let message = |lines: &[String], wanted: &[&str]| assert_eq!(problems(lines), wanted);
+    let message = |lines: &[String], expected: &[&str]| assert_eq!(problems(lines), expected);
     let found = examine(&lines.join("\n"), &trail);
     assert_eq!((found.first, found.head), (1, trail.head()));
     message(&lines, &[]);
@@ -248,8 +252,8 @@ fn any_tampering_is_detected() {
 }
 
 #[test]
-fn records_that_were_not_written_down_yet_come_from_the_state() {
-    let (trail, lines) = written_down();
+fn unflushed_audit_records_come_from_the_state() {
+    let (trail, lines) = log_with_lines();
     let written = lines.join("\n");
     assert_eq!(last_number(&written), Some(6));
     let numbers: Vec<u64> = records(&written, &trail)

@@ -124,7 +124,7 @@ fn sessions_survive_snapshots_and_clock_jumps_but_not_a_recovery() {
 #[test]
 fn audit_records_name_the_user_and_no_secret() {
     let mut log = Log::started();
-    let ask = |log: &mut Log, op: Op| {
+    let submit = |log: &mut Log, op: Op| {
         let index = log.state.index() + 1;
         let origin = Origin {
             operation: OperationId::from_bits(index.into()),
@@ -143,12 +143,12 @@ fn audit_records_name_the_user_and_no_secret() {
         assert!(!entry.json.contains("-hash") && !entry.json.contains("cookie"));
         format!("{} {}", entry.record.action, entry.record.name)
     };
-    assert_eq!(ask(&mut log, create_user("alice")), "user create alice");
+    assert_eq!(submit(&mut log, create_user("alice")), "user create alice");
     let op = sign_in(&log, "cookie", "alice", LATER);
-    assert_eq!(ask(&mut log, op), "sign-in alice");
+    assert_eq!(submit(&mut log, op), "sign-in alice");
     let id = "cookie".to_owned();
-    assert_eq!(ask(&mut log, Op::RemoveSession { id }), "sign-out alice");
+    assert_eq!(submit(&mut log, Op::RemoveSession { id }), "sign-out alice");
     assert!(sessions(&log).is_empty());
     let op = update(None, Some("second-hash"));
-    assert_eq!(ask(&mut log, op), "user update alice");
+    assert_eq!(submit(&mut log, op), "user update alice");
 }

@@ -56,8 +56,8 @@ fn alert_fires_until_resolved_and_survives_a_snapshot() {
     log.apply(Op::NoteBackup);
     let again = State::from_snapshot(&log.state.to_snapshot().unwrap()).unwrap();
     for state in [&log.state, &again] {
-        let standing: Vec<_> = state.alerts().map(|it| it.key()).collect();
-        assert_eq!(standing, [h3.key()]);
+        let firing: Vec<_> = state.alerts().map(|it| it.key()).collect();
+        assert_eq!(firing, [h3.key()]);
         assert_eq!(state.backed_up_at(), Some(state.clock()));
     }
 }

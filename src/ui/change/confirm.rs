@@ -31,34 +31,34 @@ impl PendingChange {
 }
 
 /// Renders the effects of a change, with a button to confirm it.
-pub(crate) async fn show_confirmation(visitor: &UiUser, plan: &PendingChange) -> Response<Body> {
-    let outcome = preview(&visitor.insider, plan).await;
+pub(crate) async fn show_confirmation(ui_user: &UiUser, plan: &PendingChange) -> Response<Body> {
+    let outcome = preview(&ui_user.api_client, plan).await;
     let status = outcome
         .as_ref()
         .map_or_else(|refusal| refusal.status, |_| StatusCode::OK);
-    confirmation_page(visitor, plan, status, outcome)
+    confirmation_page(ui_user, plan, status, outcome)
 }
 
 /// Applies a change and redirects to the result.
 pub(crate) async fn apply(
-    visitor: &UiUser,
-    visit: &UiRequest,
+    ui_user: &UiUser,
+    ui_request: &UiRequest,
     plan: PendingChange,
 ) -> Response<Body> {
     if plan.is_open() {
-        return confirmation_page(visitor, &plan, StatusCode::BAD_REQUEST, Ok(String::new()));
+        return confirmation_page(ui_user, &plan, StatusCode::BAD_REQUEST, Ok(String::new()));
     }
     let method = plan.method.clone();
     let body = plan.body.clone();
-    let key = visit.form.get("key");
-    let insider = &visitor.insider;
-    match insider.change(method, &plan.target, body, key).await {
+    let key = ui_request.form.get("key");
+    let api_client = &ui_user.api_client;
+    match api_client.change(method, &plan.target, body, key).await {
         Ok(_) => reply::redirect(&plan.after),
-        Err(refusal) => confirmation_page(visitor, &plan, refusal.status, Err(refusal)),
+        Err(refusal) => confirmation_page(ui_user, &plan, refusal.status, Err(refusal)),
     }
 }
 
-async fn preview(insider: &InProcessClient, plan: &PendingChange) -> Result<String, Refusal> {
+async fn preview(api_client: &InProcessClient, plan: &PendingChange) -> Result<String, Refusal> {
     match (&plan.choice, &plan.dry_run) {
         (
             Some(Choice::Node {
@@ -69,18 +69,18 @@ async fn preview(insider: &InProcessClient, plan: &PendingChange) -> Result<Stri
             status: StatusCode::CONFLICT,
             message: why.clone(),
         }),
-        (_, Some(target)) => dry_run(insider, target, plan.body.clone()).await,
+        (_, Some(target)) => dry_run(api_client, target, plan.body.clone()).await,
         (_, None) => Ok(String::new()),
     }
 }
 
 /// Runs a dry run and formats it as `swarmr service plan` does.
 pub(super) async fn dry_run(
-    insider: &InProcessClient,
+    api_client: &InProcessClient,
     target: &str,
     body: Vec<u8>,
 ) -> Result<String, Refusal> {
-    let answer = insider.change(Method::POST, target, body, None).await?;
+    let answer = api_client.change(Method::POST, target, body, None).await?;
     let mut dry_run: DryRun = serde_json::from_slice(&answer).unwrap_or_default();
     if dry_run.steps.len() > STEPS {
         dry_run.steps.truncate(STEPS);
@@ -91,12 +91,12 @@ pub(super) async fn dry_run(
 }
 
 fn confirmation_page(
-    visitor: &UiUser,
+    ui_user: &UiUser,
     plan: &PendingChange,
     status: StatusCode,
     outcome: Result<String, Refusal>,
 ) -> Response<Body> {
-    let can_be_made = outcome.is_ok() && !plan.is_open();
+    let can_apply = outcome.is_ok() && !plan.is_open();
     let body = html! {
         @if !plan.effect.is_empty() { p { (plan.effect) } }
         @if let Some(choice) = &plan.choice { (chooser(choice)) }
@@ -104,17 +104,17 @@ fn confirmation_page(
             Err(refusal) => p.refusal role="alert" { (refusal.message) },
             Ok(steps) => (planned_steps(&steps)),
         }
-        @if can_be_made {
+        @if can_apply {
             form method="post" {
-                input type="hidden" name="token" value=(visitor.token);
-                input type="hidden" name="key" value=(visitor.insider.fresh_key());
+                input type="hidden" name="token" value=(ui_user.token);
+                input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
                 @for (name, value) in &plan.params { input type="hidden" name=(name) value=(value); }
                 button.main.removes[plan.removes()] { (plan.title) }
             }
         }
         p { a href=(plan.back) { "Cancel" } }
     };
-    Layout::of(visitor, &plan.title).answer(status, body)
+    Layout::of(ui_user, &plan.title).answer(status, body)
 }
 
 pub(super) fn planned_steps(steps: &str) -> Markup {

@@ -32,13 +32,13 @@ pub(crate) trait Change {
     fn of(&self) -> &'static str;
 
     /// Returns the action's path segment.
-    fn word(&self) -> &'static str;
+    fn path_segment(&self) -> &'static str;
 
     /// Returns the button's label.
     fn label(&self) -> String;
 
     /// Returns the minimum role, which the API enforces.
-    fn needs(&self) -> ClientRole;
+    fn required_role(&self) -> ClientRole;
 
     /// Returns further parameters as a query string, including the leading `?`.
     fn query(&self) -> String {
@@ -87,23 +87,25 @@ pub(crate) enum Choice {
 /// Builds the change that a path and its parameters describe.
 pub(crate) fn from_path(
     state: &State,
-    [kind, name, word]: [&str; 3],
+    [kind, name, path_segment]: [&str; 3],
     params: &Query,
 ) -> Result<Option<PendingChange>, FindError> {
-    if let Some(removal) = Removal::parse(kind, word) {
+    if let Some(removal) = Removal::parse(kind, path_segment) {
         return removal.plan(state, name).map(Some);
     }
     Ok(match kind {
         "services" => {
             let service = state.find_service(name)?;
-            ServiceChange::parse(word, params).map(|change| change.plan(service, params))
+            ServiceChange::parse(path_segment, params).map(|change| change.plan(service, params))
         }
         "nodes" => {
             let node = state.find_node(name)?;
-            NodeChange::parse(word).map(|change| change.plan(state, node, params))
+            NodeChange::parse(path_segment).map(|change| change.plan(state, node, params))
         }
-        "volumes" => volume::plan(state, find_volume(state, name)?, word, params)?,
-        "access" => Rotation::parse(name, word).and_then(|rotation| rotation.plan(state, params)),
+        "volumes" => volume::plan(state, find_volume(state, name)?, path_segment, params)?,
+        "access" => {
+            Rotation::parse(name, path_segment).and_then(|rotation| rotation.plan(state, params))
+        }
         _ => None,
     })
 }
@@ -112,10 +114,10 @@ pub(crate) fn from_path(
 pub(crate) fn button<C: Change>(role: ClientRole, change: &C, name: &str) -> Markup {
     let href = format!(
         "{}{}",
-        path(&[change.of(), name, change.word()]),
+        path(&[change.of(), name, change.path_segment()]),
         change.query()
     );
-    html! { @if role >= change.needs() { a.button href=(href) { (change.label()) } } }
+    html! { @if role >= change.required_role() { a.button href=(href) { (change.label()) } } }
 }
 
 /// Renders a button that opens a service's form, or nothing if the role is insufficient.

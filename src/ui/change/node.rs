@@ -24,7 +24,7 @@ impl Change for NodeChange {
         "nodes"
     }
 
-    fn word(&self) -> &'static str {
+    fn path_segment(&self) -> &'static str {
         match self {
             Self::Activate => "activate",
             Self::Pause => "pause",
@@ -45,7 +45,7 @@ impl Change for NodeChange {
         .to_owned()
     }
 
-    fn needs(&self) -> ClientRole {
+    fn required_role(&self) -> ClientRole {
         match self {
             Self::Activate | Self::Pause | Self::Drain => ClientRole::Operator,
             Self::Promote | Self::Demote => ClientRole::Admin,
@@ -63,12 +63,14 @@ impl NodeChange {
     ];
 
     /// Parses an action from its path segment.
-    pub(crate) fn parse(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|change| change.word() == word)
+    pub(crate) fn parse(path_segment: &str) -> Option<Self> {
+        Self::ALL
+            .into_iter()
+            .find(|change| change.path_segment() == path_segment)
     }
 
     /// Returns the actions that would change the node.
-    pub(crate) fn that_fit(node: &Node) -> Vec<Self> {
+    pub(crate) fn applicable(node: &Node) -> Vec<Self> {
         let mut fit = Self::ALL.to_vec();
         fit.retain(|change| change.after(node) != (node.spec.availability, node.spec.role));
         fit

@@ -38,15 +38,15 @@ impl Change for Removal {
         }
     }
 
-    fn word(&self) -> &'static str {
-        WORD
+    fn path_segment(&self) -> &'static str {
+        PATH_SEGMENT
     }
 
     fn label(&self) -> String {
         "Remove".to_owned()
     }
 
-    fn needs(&self) -> ClientRole {
+    fn required_role(&self) -> ClientRole {
         let request = self.request("any");
         let rule = endpoint::rule("DELETE", &request);
         rule.map_or(ClientRole::Admin, |(_, _, role, _)| *role)
@@ -54,7 +54,7 @@ impl Change for Removal {
 }
 
 /// The action's path segment.
-const WORD: &str = "remove";
+const PATH_SEGMENT: &str = "remove";
 
 impl Removal {
     const ALL: [Self; 11] = [
@@ -72,9 +72,9 @@ impl Removal {
     ];
 
     /// Parses a removal from the object type and the action's path segment.
-    pub(super) fn parse(kind: &str, word: &str) -> Option<Self> {
+    pub(super) fn parse(kind: &str, path_segment: &str) -> Option<Self> {
         let mut all = Self::ALL.into_iter();
-        all.find(|removal| removal.of() == kind && word == WORD)
+        all.find(|removal| removal.of() == kind && path_segment == PATH_SEGMENT)
     }
 
     /// Returns the path of the API request.
@@ -119,20 +119,20 @@ impl Removal {
 
     /// Returns the object's ID and display name.
     fn find(self, state: &State, text: &str) -> Result<(String, String), FindError> {
-        fn found(object: &impl Named) -> (String, String) {
+        fn id_and_name(object: &impl Named) -> (String, String) {
             let name = Some(object.name_text()).filter(|name| !name.is_empty());
             let id = object.id_text();
             let name = name.map_or_else(|| id.clone(), str::to_owned);
             (id, name)
         }
         Ok(match self {
-            Self::Service => found(&**state.find_service(text)?),
-            Self::Node => found(&**state.find_node(text)?),
-            Self::Network => found(&**state.find_network(text)?),
-            Self::Secret => found(&**state.find_secret(text)?),
-            Self::Config => found(&**state.find_config(text)?),
-            Self::Token => found(&**state.find_token(text)?),
-            Self::Client => found(&**state.find_client(text)?),
+            Self::Service => id_and_name(&**state.find_service(text)?),
+            Self::Node => id_and_name(&**state.find_node(text)?),
+            Self::Network => id_and_name(&**state.find_network(text)?),
+            Self::Secret => id_and_name(&**state.find_secret(text)?),
+            Self::Config => id_and_name(&**state.find_config(text)?),
+            Self::Token => id_and_name(&**state.find_token(text)?),
+            Self::Client => id_and_name(&**state.find_client(text)?),
             // Images are not in the state, so the name cannot be resolved here.
             Self::Image => (text.to_owned(), text.to_owned()),
             // Their names are their IDs.
@@ -186,7 +186,7 @@ mod tests {
                 | Removal::Object(ObjectKind::Namespace) => ClientRole::Admin,
                 _ => ClientRole::Operator,
             };
-            assert_eq!(removal.needs(), wanted, "{removal:?}");
+            assert_eq!(removal.required_role(), wanted, "{removal:?}");
             assert_eq!(Removal::parse(removal.of(), "remove"), Some(removal));
         }
         assert_eq!(Removal::parse("services", "stop"), None);

@@ -22,7 +22,7 @@ impl Change for Rotation {
         "access"
     }
 
-    fn word(&self) -> &'static str {
+    fn path_segment(&self) -> &'static str {
         "rotate"
     }
 
@@ -34,7 +34,7 @@ impl Change for Rotation {
         .to_owned()
     }
 
-    fn needs(&self) -> ClientRole {
+    fn required_role(&self) -> ClientRole {
         ClientRole::Admin
     }
 }
@@ -47,12 +47,12 @@ impl Rotation {
     ];
 
     /// Parses a rotation from the credential's name and the action's path segment.
-    pub(super) fn parse(name: &str, word: &str) -> Option<Self> {
+    pub(super) fn parse(name: &str, path_segment: &str) -> Option<Self> {
         let mut all = Self::ALL.into_iter();
         let found = all.find(|(known, _)| *known == name);
         found
             .map(|(_, rotation)| rotation)
-            .filter(|rotation| rotation.word() == word)
+            .filter(|rotation| rotation.path_segment() == path_segment)
     }
 
     /// Builds the update, conditional on the version that the user saw. Returns `None` outside a

@@ -33,7 +33,7 @@ impl Change for ServiceChange {
         "services"
     }
 
-    fn word(&self) -> &'static str {
+    fn path_segment(&self) -> &'static str {
         match self {
             Self::Scale => "scale",
             Self::Restart => "restart",
@@ -62,7 +62,7 @@ impl Change for ServiceChange {
         .to_owned()
     }
 
-    fn needs(&self) -> ClientRole {
+    fn required_role(&self) -> ClientRole {
         ClientRole::Operator
     }
 
@@ -76,8 +76,8 @@ impl Change for ServiceChange {
 
 impl ServiceChange {
     /// Parses an action from its path segment and parameters.
-    pub(crate) fn parse(word: &str, params: &Query) -> Option<Self> {
-        Some(match word {
+    pub(crate) fn parse(path_segment: &str, params: &Query) -> Option<Self> {
+        Some(match path_segment {
             "scale" => Self::Scale,
             "restart" => Self::Restart,
             "rollback" => Self::Rollback(params.get("revision")?.parse().ok()?),
@@ -92,7 +92,7 @@ impl ServiceChange {
     }
 
     /// Returns the actions that apply to the service in its current state, except rollbacks.
-    pub(crate) fn that_fit(service: &Service) -> Vec<Self> {
+    pub(crate) fn applicable(service: &Service) -> Vec<Self> {
         if let Some(workload) = service.spec.workload() {
             // Everything else is changed with kubectl.
             return match workload.kind {
@@ -130,10 +130,10 @@ impl ServiceChange {
     pub(crate) fn plan(self, service: &Service, params: &Query) -> PendingChange {
         let name = service.name();
         let id = service.id.to_string();
-        let verb = self.word();
-        let steer =
+        let verb = self.path_segment();
+        let action_target =
             |query: &[(&str, &str)]| target(&["swarmr", "v1", "services", &id, verb], query);
-        let rehearse = |query: &[(&str, &str)]| {
+        let dry_run_target = |query: &[(&str, &str)]| {
             let query = [&[("steer", verb)][..], query].concat();
             Some(target(&["swarmr", "v1", "services", &id, "plan"], &query))
         };
@@ -141,9 +141,9 @@ impl ServiceChange {
             title,
             effect: effect.to_owned(),
             method: Method::POST,
-            target: steer(&[]),
+            target: action_target(&[]),
             body: Vec::new(),
-            dry_run: rehearse(&[]),
+            dry_run: dry_run_target(&[]),
             params: Vec::new(),
             choice: None,
             back: path(&["services", name]),
@@ -160,8 +160,8 @@ impl ServiceChange {
                 let query = [("revision", number.as_str())];
                 let title = format!("Roll back {name} to revision {revision}");
                 PendingChange {
-                    target: steer(&query),
-                    dry_run: rehearse(&query),
+                    target: action_target(&query),
+                    dry_run: dry_run_target(&query),
                     params: vec![("revision", number)],
                     ..plan(title, &changes(service, revision))
                 }

@@ -28,7 +28,7 @@ impl Change for VolumeChange {
         "volumes"
     }
 
-    fn word(&self) -> &'static str {
+    fn path_segment(&self) -> &'static str {
         match self {
             Self::Move => "move",
             Self::CancelMove => "cancel-move",
@@ -45,7 +45,7 @@ impl Change for VolumeChange {
         .to_owned()
     }
 
-    fn needs(&self) -> ClientRole {
+    fn required_role(&self) -> ClientRole {
         let rule = endpoint::rule("POST", &self.request("any"));
         rule.map_or(ClientRole::Admin, |(_, _, role, _)| *role)
     }
@@ -53,7 +53,7 @@ impl Change for VolumeChange {
 
 impl VolumeChange {
     /// Returns the actions that apply to the volume in its current state.
-    pub(crate) fn that_fit(volume: &Volume) -> Vec<Self> {
+    pub(crate) fn applicable(volume: &Volume) -> Vec<Self> {
         match (&volume.moving, volume.copies.iter().any(has_data)) {
             (Some(_), _) => vec![Self::CancelMove],
             (None, true) => vec![Self::Move, Self::Backup],
@@ -62,7 +62,7 @@ impl VolumeChange {
     }
 
     fn request(self, name: &str) -> [&str; 5] {
-        ["swarmr", "v1", "volumes", name, self.word()]
+        ["swarmr", "v1", "volumes", name, self.path_segment()]
     }
 
     fn pending(self, name: &str, title: String, effect: String) -> PendingChange {
@@ -85,10 +85,10 @@ impl VolumeChange {
 pub(super) fn plan(
     state: &State,
     name: &str,
-    word: &str,
+    path_segment: &str,
     params: &Query,
 ) -> Result<Option<PendingChange>, FindError> {
-    Ok(match word {
+    Ok(match path_segment {
         "move" => Some(plan_move(state, name, params)?),
         "cancel-move" => Some(VolumeChange::CancelMove.pending(
             name,

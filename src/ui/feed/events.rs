@@ -49,9 +49,9 @@ impl EventFilter {
     }
 
     /// Returns the last `most` events that are still available.
-    pub(super) async fn last(&self, insider: &InProcessClient, most: usize) -> Vec<Event> {
-        let now = insider.now();
-        let mut events = self.stream(insider, Timestamp(0), Some(now));
+    pub(super) async fn last(&self, api_client: &InProcessClient, most: usize) -> Vec<Event> {
+        let now = api_client.now();
+        let mut events = self.stream(api_client, Timestamp(0), Some(now));
         let mut last = Vec::new();
         // On timeout, show the events received so far.
         let _ = timeout(DEADLINE, async {
@@ -66,38 +66,38 @@ impl EventFilter {
 
     pub(super) fn follow(
         &self,
-        insider: &InProcessClient,
+        api_client: &InProcessClient,
         since: Timestamp,
     ) -> BoxStream<'static, Event> {
-        self.stream(insider, since, None)
+        self.stream(api_client, since, None)
     }
 
     fn stream(
         &self,
-        insider: &InProcessClient,
+        api_client: &InProcessClient,
         since: Timestamp,
         until: Option<Timestamp>,
     ) -> BoxStream<'static, Event> {
-        let picked = match self.kind {
+        let event_filters = match self.kind {
             "" => vec![("scope", "swarm")],
             "container" => vec![("type", "container")],
             kind => vec![("scope", "swarm"), ("type", kind)],
         };
-        let picked = picked.into_iter();
-        let picked = picked.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let picked = filters(&picked.collect::<Vec<_>>()).unwrap_or_default();
+        let event_filters = event_filters.into_iter();
+        let event_filters = event_filters.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let event_filters = filters(&event_filters.collect::<Vec<_>>()).unwrap_or_default();
         let since = since.to_string();
         let until = until.map(|until| until.to_string());
         let mut query = vec![
             ("tasks", "1"),
-            ("filters", picked.as_str()),
+            ("filters", event_filters.as_str()),
             ("since", since.as_str()),
         ];
         query.extend(until.iter().map(|until| ("until", until.as_str())));
         let reading = EventReader {
             target: target(&["events"], &query),
-            insider: insider.clone(),
-            answer: None,
+            api_client: api_client.clone(),
+            response: None,
             pending: BytesMut::new(),
         };
         let events = stream::unfold(reading, |mut reading| async move {
@@ -105,13 +105,13 @@ impl EventFilter {
             Some((event, reading))
         });
         let text = self.text.clone();
-        let fitting = events.filter(move |event| std::future::ready(has(event, &text)));
-        fitting.boxed()
+        let matching = events.filter(move |event| std::future::ready(contains_text(event, &text)));
+        matching.boxed()
     }
 }
 
 /// Returns whether the event's type, action, ID or attributes contain `text`.
-fn has(event: &Event, text: &str) -> bool {
+fn contains_text(event: &Event, text: &str) -> bool {
     let found = event.actor.attributes.values();
     let mut found = found.chain([&event.kind, &event.action, &event.actor.id]);
     text.is_empty() || found.any(|found| found.to_lowercase().contains(text))
@@ -120,8 +120,8 @@ fn has(event: &Event, text: &str) -> bool {
 /// Reads a response that has one event per line.
 struct EventReader {
     target: String,
-    insider: InProcessClient,
-    answer: Option<Streamed>,
+    api_client: InProcessClient,
+    response: Option<Streamed>,
     pending: BytesMut,
 }
 
@@ -135,11 +135,11 @@ impl EventReader {
                 }
                 continue;
             }
-            if self.answer.is_none() {
-                let answer = self.insider.client().stream(&self.target).await;
-                self.answer = Some(answer.ok()?);
+            if self.response.is_none() {
+                let response = self.api_client.client().stream(&self.target).await;
+                self.response = Some(response.ok()?);
             }
-            let piece = self.answer.as_mut()?.next().await;
+            let piece = self.response.as_mut()?.next().await;
             self.pending.extend_from_slice(&piece.ok()??);
         }
     }

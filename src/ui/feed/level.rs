@@ -4,7 +4,7 @@
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Level {
-    Usual,
+    Normal,
     Warning,
     Error,
 }
@@ -29,13 +29,13 @@ impl Level {
             Some((_, value)) => Self::read(first_word(value)),
             None => line.split_whitespace().take(WORDS).find_map(marked),
         };
-        found.unwrap_or(Self::Usual)
+        found.unwrap_or(Self::Normal)
     }
 
     /// Returns the CSS class.
     pub(super) const fn class(self) -> &'static str {
         match self {
-            Self::Usual => "usual",
+            Self::Normal => "usual",
             Self::Warning => "warning",
             Self::Error => "error",
         }
@@ -43,7 +43,7 @@ impl Level {
 
     fn read(word: &str) -> Option<Self> {
         Some(match word.to_ascii_lowercase().as_str() {
-            "trace" | "debug" | "info" | "notice" | "log" => Self::Usual,
+            "trace" | "debug" | "info" | "notice" | "log" => Self::Normal,
             "warn" | "warning" => Self::Warning,
             "err" | "error" | "severe" | "crit" | "critical" | "alert" | "emerg" | "panic"
             | "fatal" => Self::Error,
@@ -72,17 +72,17 @@ mod tests {
     #[test]
     fn level_comes_only_from_the_level_marker() {
         for (line, level) in [
-            ("an error in a sentence", Level::Usual),
-            ("0 errors, no ERRORS", Level::Usual),
+            ("an error in a sentence", Level::Normal),
+            ("0 errors, no ERRORS", Level::Normal),
             ("2026-11-23 02:30:00,120 ERROR [main] no room", Level::Error),
             ("2026-11-23 02:30:00 UTC [42] FATAL:  no room", Level::Error),
             ("2026/11/23 02:30:00 [warn] 31#31: slow", Level::Warning),
-            ("INFO what came after ERROR", Level::Usual),
+            ("INFO what came after ERROR", Level::Normal),
             (r#"{"time":1,"level":"error","msg":"x"}"#, Level::Error),
             (r#"{"severity": "WARNING"}"#, Level::Warning),
             ("ts=1 level=warn msg=\"an ERROR\"", Level::Warning),
-            ("level=9 ERROR", Level::Usual),
-            ("", Level::Usual),
+            ("level=9 ERROR", Level::Normal),
+            ("", Level::Normal),
         ] {
             assert_eq!(Level::of(line), level, "{line}");
         }

@@ -14,13 +14,13 @@ use crate::parts::{path, task_link, task_name};
 const COLOURS: u128 = 12;
 
 /// Renders one list item. The script inserts it by its timestamp.
-fn item(at: Timestamp, level: Level, whose: &Markup, text: &str) -> Markup {
+fn item(at: Timestamp, level: Level, source_label: &Markup, text: &str) -> Markup {
     let written = at.to_string();
     // Show the month, day and time, without the year.
     let shown = written.get(5..19).unwrap_or_default().replace('T', " ");
     html! {
         li.(level.class()) data-at=(at.0) {
-            time datetime=(written) { (shown) } " " (whose) " " span { (text) }
+            time datetime=(written) { (shown) } " " (source_label) " " span { (text) }
         }
     }
 }
@@ -31,10 +31,10 @@ pub(crate) fn of_log(line: &LogLine, state: &State) -> Markup {
     } else {
         Level::of(&line.text)
     };
-    let whose = match state.task(line.task) {
+    let source_label = match state.task(line.task) {
         Some(task) => html! {
             b.(colour(task)) {
-                (task_link(task, &called(task, state)))
+                (task_link(task, &task_label(task, state)))
                 @if !line.container.is_empty() { "/" (line.container) }
             }
         },
@@ -43,11 +43,11 @@ pub(crate) fn of_log(line: &LogLine, state: &State) -> Markup {
             b { (line.source_name) @if !line.container.is_empty() { "/" (line.container) } }
         },
     };
-    item(line.at, level, &whose, &line.text)
+    item(line.at, level, &source_label, &line.text)
 }
 
 /// Returns a task's label. For a global service it includes the node, because each node has a task.
-fn called(task: &Task, state: &State) -> String {
+fn task_label(task: &Task, state: &State) -> String {
     let name = task_name(task, state);
     let node = task.slot.node().and_then(|node| state.node(node));
     node.map_or_else(
@@ -77,7 +77,7 @@ pub(crate) fn of_event(event: &Event) -> Markup {
         "network-policy" => Some(path(&[ObjectKind::NetworkPolicy.path(), name])),
         _ => None,
     };
-    let whose = html! {
+    let source_label = html! {
         (event.kind) " "
         @match place.filter(|_| event.action != "remove") {
             Some(place) => b { a href=(place) { (name) } },
@@ -87,8 +87,13 @@ pub(crate) fn of_event(event: &Event) -> Markup {
     let is_bad = attributes.contains_key("error")
         || (event.kind == "alert" && event.action == "begin")
         || attributes.get("state.new").is_some_and(|it| it == "down");
-    let level = if is_bad { Level::Error } else { Level::Usual };
-    item(Timestamp(event.time_nano), level, &whose, &summarize(event))
+    let level = if is_bad { Level::Error } else { Level::Normal };
+    item(
+        Timestamp(event.time_nano),
+        level,
+        &source_label,
+        &summarize(event),
+    )
 }
 
 /// Summarizes an event: `update: state ready to running`.

@@ -30,7 +30,7 @@ use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::State;
 
 use crate::auth::{Authenticator, UiUser};
-use crate::live::{event, over};
+use crate::live::{end_event, event};
 use crate::parts::path;
 use crate::reply;
 use crate::view::View;
@@ -55,8 +55,8 @@ pub(crate) enum Feed {
 }
 
 /// Returns the URL of the stream of new lines.
-pub(crate) fn href(visit: &UiRequest) -> String {
-    format!("{}?of={}", path(&["feed"]), encode(&visit.target))
+pub(crate) fn href(ui_request: &UiRequest) -> String {
+    format!("{}?of={}", path(&["feed"]), encode(&ui_request.target))
 }
 
 impl Feed {
@@ -88,29 +88,29 @@ impl Feed {
     }
 
     /// Fetches the initial lines.
-    pub(crate) async fn begin(&self, insider: &InProcessClient) -> (Vec<LogLine>, Vec<Event>) {
+    pub(crate) async fn begin(&self, api_client: &InProcessClient) -> (Vec<LogLine>, Vec<Event>) {
         match self {
-            Self::Log(want) => (insider.last_lines(want).await, Vec::new()),
-            Self::Events(wanted) => (Vec::new(), wanted.last(insider, LINES).await),
+            Self::Log(want) => (api_client.last_lines(want).await, Vec::new()),
+            Self::Events(wanted) => (Vec::new(), wanted.last(api_client, LINES).await),
         }
     }
 
     /// Streams rendered lines from `since` on.
-    fn follow(&self, insider: &InProcessClient, since: Timestamp) -> BoxStream<'static, Line> {
+    fn follow(&self, api_client: &InProcessClient, since: Timestamp) -> BoxStream<'static, Line> {
         match self {
             Self::Log(want) => {
-                let lines = insider.follow_lines(want, since);
-                let insider = insider.clone();
+                let lines = api_client.follow_lines(want, since);
+                let api_client = api_client.clone();
                 let lines = lines.map(move |line| Line {
                     at: line.at,
-                    html: line::of_log(&line, &insider.state()).into_string(),
+                    html: line::of_log(&line, &api_client.state()).into_string(),
                 });
                 // Keep the stream open after all logs have ended, so that the browser does not keep
                 // reconnecting.
                 lines.chain(stream::pending()).boxed()
             }
             Self::Events(wanted) => {
-                let events = wanted.follow(insider, since);
+                let events = wanted.follow(api_client, since);
                 let lines = events.map(|event| Line {
                     at: Timestamp(event.time_nano),
                     html: line::of_event(&event).into_string(),
@@ -128,59 +128,59 @@ struct Line {
 
 /// The state of one browser's feed.
 struct FeedStream {
-    gate: Arc<Authenticator>,
-    visit: UiRequest,
+    authenticator: Arc<Authenticator>,
+    ui_request: UiRequest,
     lines: BoxStream<'static, Vec<Line>>,
     /// Time of the newest line sent. A reconnecting browser resumes from there.
     newest: Timestamp,
     /// Set once the browser has been notified that the session is no longer valid.
-    is_over: bool,
+    has_ended: bool,
 }
 
 /// Streams lines until the browser disconnects, the session ends or the server shuts down.
 pub(crate) fn follow(
-    gate: Arc<Authenticator>,
-    visitor: &UiUser,
-    visit: UiRequest,
+    authenticator: Arc<Authenticator>,
+    ui_user: &UiUser,
+    ui_request: UiRequest,
     feed: &Feed,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) -> Response<Body> {
-    let last = visit.headers.get("last-event-id");
+    let last = ui_request.headers.get("last-event-id");
     let last = last.and_then(|id| id.to_str().ok());
-    let seen = last.or_else(|| visit.query.get("since"));
+    let seen = last.or_else(|| ui_request.query.get("since"));
     let seen = seen.and_then(|nanos| nanos.parse().ok()).map(Timestamp);
-    let newest = seen.unwrap_or_else(|| visit.now());
+    let newest = seen.unwrap_or_else(|| ui_request.now());
     let since = Timestamp(newest.0.saturating_sub(OVERLAP.0).max(0));
-    let lines = feed.follow(&visitor.insider, since);
-    let growing = FeedStream {
-        gate,
-        visit,
+    let lines = feed.follow(&ui_user.api_client, since);
+    let feed_stream = FeedStream {
+        authenticator,
+        ui_request,
         lines: lines.ready_chunks(BATCH).boxed(),
         newest,
-        is_over: false,
+        has_ended: false,
     };
-    let events = stream::unfold(growing, |mut growing| async move {
-        let message = growing.next().await?;
-        Some((message, growing))
+    let events = stream::unfold(feed_stream, |mut feed_stream| async move {
+        let message = feed_stream.next().await?;
+        Some((message, feed_stream))
     });
     let pieces = events.map(Bytes::from);
-    reply::plain("text/event-stream", streamed(visitor, pieces, place))
+    reply::plain("text/event-stream", streamed(ui_user, pieces, permit))
 }
 
 impl FeedStream {
     /// Returns the next server-sent event, or `None` to close the stream. The browser may then
     /// reconnect.
     async fn next(&mut self) -> Option<String> {
-        if self.is_over {
+        if self.has_ended {
             return None;
         }
         let lines = tokio::select! {
             lines = self.lines.next() => lines?,
             () = sleep(AUTH_CHECK_INTERVAL) => Vec::new(),
         };
-        if self.gate.visitor(&self.visit).is_none() {
-            self.is_over = true;
-            return Some(over());
+        if self.authenticator.ui_user(&self.ui_request).is_none() {
+            self.has_ended = true;
+            return Some(end_event());
         }
         let Some(newest) = lines.iter().map(|line| line.at).max() else {
             return Some(":\n\n".to_owned());
@@ -195,13 +195,16 @@ impl FeedStream {
 
 /// Responds with the complete selected logs as a file.
 pub(crate) async fn download(
-    visitor: &UiUser,
+    ui_user: &UiUser,
     query: &Query,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) -> Response<Body> {
-    let whose = LogSources::requested(&visitor.insider.state(), query);
-    let lines = visitor.insider.all_lines_of(&whose.into_query(query)).await;
-    let text = streamed(visitor, lines, place);
+    let log_sources = LogSources::requested(&ui_user.api_client.state(), query);
+    let lines = ui_user
+        .api_client
+        .all_lines_of(&log_sources.into_query(query))
+        .await;
+    let text = streamed(ui_user, lines, permit);
     let mut response = reply::plain("text/plain; charset=utf-8", text);
     let name = HeaderValue::from_static("attachment; filename=\"swarmr.log\"");
     response.headers_mut().insert(CONTENT_DISPOSITION, name);
@@ -210,14 +213,14 @@ pub(crate) async fn download(
 
 /// Returns a body that ends at server shutdown at the latest, and holds the permit until it ends.
 fn streamed(
-    visitor: &UiUser,
+    ui_user: &UiUser,
     pieces: impl Stream<Item = Bytes> + Send + 'static,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) -> Body {
-    let shutdown = visitor.insider.shutdown().cancelled_owned();
+    let shutdown = ui_user.api_client.shutdown().cancelled_owned();
     let pieces = pieces.take_until(Box::pin(shutdown));
     let frames = pieces.map(move |piece| {
-        let _held = &place;
+        let _held = &permit;
         Ok(Frame::data(piece))
     });
     StreamBody::new(frames).boxed_unsync()

@@ -19,32 +19,32 @@ pub(crate) struct LogSources {
 impl LogSources {
     /// Resolves the names in the `of` parameter, separated by spaces or commas.
     pub(crate) fn requested(state: &State, query: &Query) -> Self {
-        let mut whose = Self::default();
+        let mut log_sources = Self::default();
         let names = query.get("of").unwrap_or_default();
         for name in names.split([' ', ',']).filter(|name| !name.is_empty()) {
-            let found = called(state, name);
+            let found = resolve_name(state, name);
             if found.is_empty() {
-                whose.unknown.push(name.to_owned());
+                log_sources.unknown.push(name.to_owned());
             }
             if found.iter().all(|it| matches!(it, LogSubject::Service(_))) {
                 let service = state.find_service(name).ok();
                 let service = service.filter(|it| found == [LogSubject::Service(it.id)]);
-                whose
+                log_sources
                     .names
                     .push(service.map_or(name, |it| it.name()).to_owned());
             }
-            whose.subjects.extend(found);
+            log_sources.subjects.extend(found);
         }
         // Read a source only once, even if it is named twice.
-        whose.subjects.sort_unstable();
-        whose.subjects.dedup();
-        whose
+        log_sources.subjects.sort_unstable();
+        log_sources.subjects.dedup();
+        log_sources
     }
 
     /// Returns the query for all their lines, or for those of the revision in the `revision` parameter.
     pub(crate) fn into_query(self, query: &Query) -> LogQuery {
         LogQuery {
-            whose: self.subjects,
+            subjects: self.subjects,
             names: self.names,
             revision: query.get("revision").and_then(|it| it.trim().parse().ok()),
             ..LogQuery::default()
@@ -53,7 +53,7 @@ impl LogSources {
 }
 
 /// Resolves one name. An exact name takes precedence over an ID prefix.
-fn called(state: &State, name: &str) -> Vec<LogSubject> {
+fn resolve_name(state: &State, name: &str) -> Vec<LogSubject> {
     let service = state.find_service(name).ok();
     if let Some(service) = service.filter(|service| service.name() == name) {
         return vec![LogSubject::Service(service.id)];

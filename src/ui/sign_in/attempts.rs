@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 const MAX_BUCKETS: usize = 10_000;
 /// Number of successful pairs of name and address that are remembered.
-const MAX_FAMILIAR: usize = 1_000;
+const MAX_KNOWN_PAIRS: usize = 1_000;
 
 /// Names are hashed, because they have any length and may be passwords in the wrong field.
 type NameHash = [u8; 32];
@@ -43,7 +43,7 @@ struct Buckets {
     /// When each bucket will be full again. A full one needs no entry.
     full_at: BTreeMap<Bucket, Instant>,
     /// The pairs that have signed in, most recent last.
-    familiar: VecDeque<Bucket>,
+    known_pairs: VecDeque<Bucket>,
 }
 
 /// An attempt that counts as a failure unless it is handed back.
@@ -66,7 +66,7 @@ impl Attempts {
         let from = source(from);
         let pair = Bucket::Pair(name, from);
         let mut buckets = self.0.lock();
-        let charged = if buckets.familiar.contains(&pair) {
+        let charged = if buckets.known_pairs.contains(&pair) {
             vec![pair]
         } else {
             vec![pair, Bucket::Name(name), Bucket::Address(from)]
@@ -97,11 +97,11 @@ impl Attempts {
         self.cancel(attempt);
         let mut buckets = self.0.lock();
         buckets.full_at.remove(&pair);
-        buckets.familiar.retain(|other| *other != pair);
-        if buckets.familiar.len() >= MAX_FAMILIAR {
-            buckets.familiar.pop_front();
+        buckets.known_pairs.retain(|other| *other != pair);
+        if buckets.known_pairs.len() >= MAX_KNOWN_PAIRS {
+            buckets.known_pairs.pop_front();
         }
-        buckets.familiar.push_back(pair);
+        buckets.known_pairs.push_back(pair);
     }
 }
 
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn only_failures_count() {
+    fn only_failed_sign_ins_are_rate_limited() {
         let attempts = Attempts::default();
         let now = Instant::now();
         for _ in 0..30 {

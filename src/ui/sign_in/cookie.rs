@@ -8,13 +8,17 @@ use swarmr_spec::Nanos;
 
 pub(crate) fn set(
     mut response: Response<Body>,
-    visit: &UiRequest,
+    ui_request: &UiRequest,
     name: &str,
     secret: &str,
     lifetime: Nanos,
 ) -> Response<Body> {
     let seconds = lifetime.to_std().as_secs();
-    let secure = if visit.came.is_secure { "; Secure" } else { "" };
+    let secure = if ui_request.came.is_secure {
+        "; Secure"
+    } else {
+        ""
+    };
     let cookie = format!(
         "{name}={secret}; Path={PAGE}; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}"
     );
@@ -24,6 +28,10 @@ pub(crate) fn set(
     response
 }
 
-pub(crate) fn clear(response: Response<Body>, visit: &UiRequest, name: &str) -> Response<Body> {
-    set(response, visit, name, "", Nanos::ZERO)
+pub(crate) fn clear(
+    response: Response<Body>,
+    ui_request: &UiRequest,
+    name: &str,
+) -> Response<Body> {
+    set(response, ui_request, name, "", Nanos::ZERO)
 }

@@ -20,12 +20,16 @@ use crate::reply;
 const SESSION_LIFETIME: Nanos = Nanos::from_secs(7 * 24 * 3600);
 
 /// Renders the form, with the reason why the last attempt failed.
-pub(crate) fn form(visit: &UiRequest, status: StatusCode, error: Option<&str>) -> Response<Body> {
-    let name = error.and(visit.form.get("name")).unwrap_or_default();
+pub(crate) fn form(
+    ui_request: &UiRequest,
+    status: StatusCode,
+    error: Option<&str>,
+) -> Response<Body> {
+    let name = error.and(ui_request.form.get("name")).unwrap_or_default();
     let body = html! {
         @if let Some(error) = error { p.refusal role="alert" { (error) } }
         form.fields method="post" action=(path(&["login"])) {
-            input type="hidden" name="next" value=(destination(visit));
+            input type="hidden" name="next" value=(destination(ui_request));
             div.field {
                 label for="name" { "Name" }
                 input #name name="name" value=(name) autocomplete="username" autocapitalize="none"
@@ -40,73 +44,79 @@ pub(crate) fn form(visit: &UiRequest, status: StatusCode, error: Option<&str>) -
         }
         p.next { "Or run " code { "swarmr ui" } " on a manager to get a sign-in link." }
     };
-    Layout::for_strangers("Sign in").answer(status, body)
+    Layout::anonymous("Sign in").answer(status, body)
 }
 
 /// Handles the submitted form.
-pub(crate) async fn submit(gate: &Authenticator, visit: &UiRequest) -> Response<Body> {
-    let refuse = |status, why: &str| form(visit, status, Some(why));
-    if let Err(why) = visit.check_sign_in() {
+pub(crate) async fn submit(
+    authenticator: &Authenticator,
+    ui_request: &UiRequest,
+) -> Response<Body> {
+    let refuse = |status, why: &str| form(ui_request, status, Some(why));
+    if let Err(why) = ui_request.check_sign_in() {
         return refuse(StatusCode::FORBIDDEN, &format!("Cannot sign in: {why}."));
     }
-    let field = |name: &str| visit.form.get(name).unwrap_or_default();
+    let field = |name: &str| ui_request.form.get(name).unwrap_or_default();
     let name = field("name").trim();
     let password = field("password");
-    let attempt = match gate.attempts.begin(name, visit.came.from, Instant::now()) {
+    let attempt = match authenticator
+        .attempts
+        .begin(name, ui_request.came.from, Instant::now())
+    {
         Ok(attempt) => attempt,
-        Err(wait) => return too_many(visit, wait),
+        Err(wait) => return too_many(ui_request, wait),
     };
     let secret = new_secret();
-    let started = visit.start_session(name, password, session_id(&secret), SESSION_LIFETIME);
+    let started = ui_request.start_session(name, password, session_id(&secret), SESSION_LIFETIME);
     match started.await {
-        Ok(()) => gate.attempts.succeeded(attempt),
+        Ok(()) => authenticator.attempts.succeeded(attempt),
         Err(SignInError::Incorrect) => {
             return refuse(StatusCode::UNAUTHORIZED, "Wrong name or password.");
         }
         Err(SignInError::Unavailable(why)) => {
-            gate.attempts.cancel(attempt);
+            authenticator.attempts.cancel(attempt);
             let why = format!("Cannot sign in at the moment: {why}");
             return refuse(StatusCode::SERVICE_UNAVAILABLE, &why);
         }
     }
     // The session of a link would take precedence.
-    gate.leave(visit);
-    let response = reply::redirect(destination(visit));
-    let name = visit.user_cookie_name();
-    cookie::set(response, visit, &name, &secret, SESSION_LIFETIME)
+    authenticator.end_link_session(ui_request);
+    let response = reply::redirect(destination(ui_request));
+    let name = ui_request.user_cookie_name();
+    cookie::set(response, ui_request, &name, &secret, SESSION_LIFETIME)
 }
 
 /// Ends a named user's session, if the browser has one. If that fails, the browser keeps its cookie,
 /// so that the user can try again.
-pub(crate) async fn sign_out(visit: &UiRequest) -> Response<Body> {
-    let name = visit.user_cookie_name();
-    let Some(secret) = visit.cookie(&name) else {
+pub(crate) async fn sign_out(ui_request: &UiRequest) -> Response<Body> {
+    let name = ui_request.user_cookie_name();
+    let Some(secret) = ui_request.cookie(&name) else {
         return home();
     };
-    let Err(error) = visit.end_session(session_id(secret)).await else {
-        return cookie::clear(home(), visit, &name);
+    let Err(error) = ui_request.end_session(session_id(secret)).await else {
+        return cookie::clear(home(), ui_request, &name);
     };
     let body = html! {
         p.refusal role="alert" { "Cannot end the session: " (error) }
         p { "Try again later, or delete this site's cookies to sign out of this browser." }
     };
-    Layout::for_strangers("You are still signed in").answer(StatusCode::SERVICE_UNAVAILABLE, body)
+    Layout::anonymous("You are still signed in").answer(StatusCode::SERVICE_UNAVAILABLE, body)
 }
 
-fn too_many(visit: &UiRequest, wait: Duration) -> Response<Body> {
+fn too_many(ui_request: &UiRequest, wait: Duration) -> Response<Body> {
     let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
     let why = format!("Too many failed attempts. Try again in {seconds} s.");
-    let mut response = form(visit, StatusCode::TOO_MANY_REQUESTS, Some(&why));
+    let mut response = form(ui_request, StatusCode::TOO_MANY_REQUESTS, Some(&why));
     response.headers_mut().insert(RETRY_AFTER, seconds.into());
     response
 }
 
 /// Returns the page to show after signing in: the one that the user asked for.
-fn destination(visit: &UiRequest) -> &str {
-    let wanted = if visit.method == Method::GET {
-        Some(visit.target.as_str())
+fn destination(ui_request: &UiRequest) -> &str {
+    let wanted = if ui_request.method == Method::GET {
+        Some(ui_request.target.as_str())
     } else {
-        visit.form.get("next")
+        ui_request.form.get("next")
     };
     wanted.filter(|target| is_view(target)).unwrap_or(PAGE)
 }
@@ -123,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_pages_of_the_ui_follow_a_sign_in() {
+    fn sign_in_redirects_only_to_ui_pages() {
         assert!(is_view("/page/services/web?span=day"));
         for target in [
             "//other.test/page/",

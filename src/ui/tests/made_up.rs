@@ -126,7 +126,7 @@ pub(super) fn cluster() -> State {
 
 /// Extends `cluster` with a service that has a network, a secret and a config, and with a client
 /// and a join token.
-pub(super) fn furnished() -> State {
+pub(super) fn populated_cluster() -> State {
     let mut state = cluster();
     let mut apply = |op| apply_to(&mut state, op);
     let network = NetworkId::from_bits(20);

@@ -4,7 +4,6 @@
 pub(crate) mod made_up;
 mod operating;
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -22,7 +21,7 @@ use swarmr_state::objects::alert::Severity;
 use swarmr_state::{Alert, State};
 use test_support::golden_file;
 
-use self::made_up::{SECOND, WEB, cluster, furnished};
+use self::made_up::{SECOND, WEB, cluster, populated_cluster};
 use crate::context::{ViewContext, ViewData};
 use crate::layout::parts;
 use crate::view::View;
@@ -184,7 +183,7 @@ fn views_render_unchanged() {
             ("node", View::Node("n2".to_owned())),
         ],
     );
-    let mut second = ctx(furnished());
+    let mut second = ctx(populated_cluster());
     second.role = ClientRole::Admin;
     second.query = Query::parse(Some("of=web+nobody"));
     second.data.images = Some(Arc::new(Ok(images())));
@@ -219,7 +218,7 @@ fn volumes_are_listed_with_their_nodes_and_sizes() {
     use swarmr_state::objects::volume::NodeVolume;
     use swarmr_state::{Command, Op};
 
-    let mut state = furnished();
+    let mut state = populated_cluster();
     let node = state.find_node("n1").unwrap().clone();
     let mut description = node.description.clone();
     let name = "<rows>".to_owned();
@@ -259,8 +258,8 @@ fn volumes_are_listed_with_their_nodes_and_sizes() {
 }
 
 #[test]
-fn only_admins_see_what_lets_others_in() {
-    let mut ctx = ctx(furnished());
+fn only_admins_see_join_tokens_and_clients() {
+    let mut ctx = ctx(populated_cluster());
     let drawn = |ctx: &ViewContext| parts(&View::Access.render(ctx).unwrap()).0;
     let secrets = ["--token worker", "--token manager", "rack 7", "alice"];
     ctx.role = ClientRole::Admin;
@@ -283,8 +282,9 @@ fn missing_object_is_reported_by_name() {
 
 #[test]
 fn the_last_streams_are_reserved_for_admins() {
-    let places = Arc::new(tokio::sync::Semaphore::new(crate::RESERVED + 2));
-    let take_all = |role| Vec::from_iter(std::iter::from_fn(|| crate::acquire(&places, role)));
+    let stream_permits = Arc::new(tokio::sync::Semaphore::new(crate::RESERVED + 2));
+    let take_all =
+        |role| Vec::from_iter(std::iter::from_fn(|| crate::acquire(&stream_permits, role)));
     let of_operators = take_all(ClientRole::Operator);
     assert_eq!(of_operators.len(), 2);
     assert_eq!(take_all(ClientRole::Admin).len(), crate::RESERVED);

@@ -13,7 +13,7 @@ use swarmr_state::{Client, Cluster, Node};
 use crate::change::{Removal, Rotation, button};
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, facts, head, node_link, none_yet, paginate, state, until,
+    Part, RenderedView, Tone, ago, empty_state, facts, head, node_link, paginate, state, until,
 };
 
 /// Rows per page.
@@ -161,7 +161,7 @@ fn role(role: ClientRole, namespaces: &NamespaceRoles) -> Markup {
 
 fn users(ctx: &ViewContext) -> Part {
     let body = html! {
-        @if ctx.state.users().len() == 0 { (none_yet(&["swarmr user create"])) } @else {
+        @if ctx.state.users().len() == 0 { (empty_state(&["swarmr user create"])) } @else {
             table {
                 (head(&["User", "Role", "Created"]))
                 tbody {
@@ -178,7 +178,7 @@ fn users(ctx: &ViewContext) -> Part {
 fn clients(ctx: &ViewContext) -> Part {
     let clients: Vec<&Client> = ctx.state.clients().map(|client| &**client).collect();
     let body = html! {
-        @if clients.is_empty() { (none_yet(&["swarmr client create"])) } @else {
+        @if clients.is_empty() { (empty_state(&["swarmr client create"])) } @else {
             table {
                 thead { tr { @for name in ["Client", "Role", "Valid", "Created", "Actions"] { th scope="col" { (name) } } } }
                 tbody { @for client in &clients { (client_row(ctx, client)) } }

@@ -53,7 +53,7 @@ fn summary(
 ) -> Part {
     let labels = labels.iter().map(|(key, value)| format!("{key}={value}"));
     let labels: Vec<String> = labels.collect();
-    let users = Users::of(&ctx.state).have(kind, name);
+    let users = Users::of(&ctx.state).users_of(kind, name);
     let removal = match kind {
         FileKind::Secret => Removal::Secret,
         FileKind::Config => Removal::Config,

@@ -10,7 +10,7 @@ use swarmr_spec::{ServiceSpec, Timestamp};
 use swarmr_state::State;
 
 use crate::context::ViewContext;
-use crate::parts::{Part, RenderedView, ago, count, links, none_yet, paginate, path};
+use crate::parts::{Part, RenderedView, ago, count, empty_state, links, paginate, path};
 
 /// Rows per page.
 const ROWS: usize = 50;
@@ -41,7 +41,7 @@ impl<'a> Users<'a> {
         users
     }
 
-    pub(super) fn have(&self, kind: FileKind, name: &str) -> Vec<&'a str> {
+    pub(super) fn users_of(&self, kind: FileKind, name: &str) -> Vec<&'a str> {
         let users = self.0.get(&(kind.word(), name.to_owned()));
         users.into_iter().flatten().copied().collect()
     }
@@ -52,7 +52,7 @@ struct File<'a> {
     kind: FileKind,
     name: &'a str,
     number: u64,
-    written: Timestamp,
+    updated_at: Timestamp,
 }
 
 pub(super) fn render(ctx: &ViewContext) -> RenderedView {
@@ -60,20 +60,20 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
         kind: FileKind::Secret,
         name: &secret.spec.name,
         number: secret.number,
-        written: secret.meta.updated_at,
+        updated_at: secret.meta.updated_at,
     });
     let configs = ctx.state.configs().map(|config| File {
         kind: FileKind::Config,
         name: &config.spec.name,
         number: config.number,
-        written: config.meta.updated_at,
+        updated_at: config.meta.updated_at,
     });
     let mut files: Vec<File<'_>> = secrets.chain(configs).collect();
     files.sort_by(|one, other| natural::compare(one.name, other.name));
     let (shown, pages) = paginate(&files, ROWS, ctx);
     let users = Users::of(&ctx.state);
     let body = html! {
-        @if shown.is_empty() { (none_yet(&["swarmr secret create", "swarmr config create"])) } @else {
+        @if shown.is_empty() { (empty_state(&["swarmr secret create", "swarmr config create"])) } @else {
             table {
                 thead { tr { @for name in ["Name", "Kind", "Version", "Used by", "Updated"] { th scope="col" { (name) } } } }
                 tbody { @for file in shown { (row(ctx, &users, file)) } }
@@ -93,8 +93,8 @@ fn row(ctx: &ViewContext, users: &Users<'_>, file: &File<'_>) -> Markup {
             th scope="row" { a href=(path(&[&format!("{kind}s"), file.name])) { (file.name) } }
             td { (kind) }
             td { (file.number) }
-            td { (links(users.have(file.kind, file.name), "services")) }
-            td { (ago(file.written, ctx.now)) }
+            td { (links(users.users_of(file.kind, file.name), "services")) }
+            td { (ago(file.updated_at, ctx.now)) }
         }
     }
 }

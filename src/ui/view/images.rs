@@ -56,12 +56,12 @@ fn list(ctx: &ViewContext, list: &ImageList) -> Part {
             }
         } @else { p { "No matching images." } }
         (pages)
-        @if let Some(missing) = short_list(&list.errors, silent) { (missing) }
+        @if let Some(missing) = short_list(&list.errors, node_error) { (missing) }
     };
     Part::section("list", &count(images.len(), "image"), Some(body))
 }
 
-fn silent(node: &NodeError) -> Markup {
+fn node_error(node: &NodeError) -> Markup {
     html! { "Cannot list the images of node " (node.hostname) ": " (node.error) }
 }
 

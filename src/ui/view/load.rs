@@ -22,7 +22,7 @@ pub(super) fn usage(ctx: &ViewContext, metrics: &[HistoryMetric]) -> Option<Mark
     ctx.data.load.as_ref().map(|load| match &**load {
         Ok(report) => html! {
             (charts(ctx, report, "chart", metrics))
-            @if let Some(missing) = short_list(&report.errors, silent) { (missing) }
+            @if let Some(missing) = short_list(&report.errors, node_error) { (missing) }
         },
         Err(why) => html! { p { "Cannot get resource usage: " (why) } },
     })
@@ -44,15 +44,15 @@ fn charts(ctx: &ViewContext, report: &LoadReport, id: &str, metrics: &[HistoryMe
     let steps = known(history, metrics);
     let length = length(history, steps);
     let is_known = (steps.iter().chain([&now])).any(|usage| is_measured(usage, metrics));
-    let chart = |place: usize, metric: &HistoryMetric| {
+    let chart = |index: usize, metric: &HistoryMetric| {
         let samples: Vec<Option<f64>> = steps.iter().map(metric.read).collect();
         let chart = Chart {
-            id: &format!("{id}{place}"),
+            id: &format!("{id}{index}"),
             title: metric.title,
             now: (metric.read)(&now),
             samples: &samples,
             length,
-            least: metric.least,
+            min_y_max: metric.least,
             write: metric.write,
         };
         chart.render()
@@ -60,11 +60,11 @@ fn charts(ctx: &ViewContext, report: &LoadReport, id: &str, metrics: &[HistoryMe
     html! {
         p {
             (spans(ctx)) " "
-            @if is_known { (reach(ctx, length)) }
+            @if is_known { (history_note(ctx, length)) }
             @else { span.next { "No data for this period." } }
         }
         @if is_known {
-            div.charts { @for (place, metric) in metrics.iter().enumerate() { (chart(place, metric)) } }
+            div.charts { @for (index, metric) in metrics.iter().enumerate() { (chart(index, metric)) } }
         }
     }
 }
@@ -90,7 +90,7 @@ fn length(history: &LoadHistory, steps: &[Usage]) -> Nanos {
 }
 
 /// Renders a note on how far back the data goes, if that is less than the requested time range.
-pub(super) fn reach(ctx: &ViewContext, length: Nanos) -> Markup {
+pub(super) fn history_note(ctx: &ViewContext, length: Nanos) -> Markup {
     let requested = Span::requested(&ctx.query).length();
     // Allow some slack, because the first step starts slightly before or after the requested time.
     let is_less = length.0 + MIN_CHART_RANGE.0 < requested.0;
@@ -99,7 +99,7 @@ pub(super) fn reach(ctx: &ViewContext, length: Nanos) -> Markup {
     }
 }
 
-fn silent(node: &NodeError) -> Markup {
+fn node_error(node: &NodeError) -> Markup {
     html! { "Cannot get the resource usage of node " (node.hostname) ": " (node.error) }
 }
 

@@ -9,28 +9,28 @@ use crate::feed::{LogSources, line};
 use crate::parts::{Part, RenderedView, feed_list, path, short_list, stack_of};
 
 pub(super) fn render(ctx: &ViewContext) -> RenderedView {
-    let whose = LogSources::requested(&ctx.state, &ctx.query);
-    if !has_lines(ctx, &whose) {
+    let log_sources = LogSources::requested(&ctx.state, &ctx.query);
+    if !has_lines(ctx, &log_sources) {
         return RenderedView {
-            tools: tools(ctx, &whose),
+            tools: tools(ctx, &log_sources),
             ..RenderedView::new("Logs", vec![stacks(ctx), services(ctx)])
         };
     }
     let lines = ctx.data.log.iter();
     let lines = lines.map(|it| line::of_log(it, &ctx.state));
     RenderedView {
-        tools: tools(ctx, &whose),
+        tools: tools(ctx, &log_sources),
         feed: Some(feed_list("Log lines", lines)),
         ..RenderedView::new("Logs", Vec::new())
     }
 }
 
 /// A name that matches nothing can be that of a removed service, whose logs are retained.
-fn has_lines(ctx: &ViewContext, whose: &LogSources) -> bool {
-    !whose.subjects.is_empty() || (!whose.names.is_empty() && !ctx.data.log.is_empty())
+fn has_lines(ctx: &ViewContext, log_sources: &LogSources) -> bool {
+    !log_sources.subjects.is_empty() || (!log_sources.names.is_empty() && !ctx.data.log.is_empty())
 }
 
-fn tools(ctx: &ViewContext, whose: &LogSources) -> Markup {
+fn tools(ctx: &ViewContext, log_sources: &LogSources) -> Markup {
     let param = |name: &str| ctx.query.get(name).unwrap_or_default();
     let revision = match param("revision") {
         "" => String::new(),
@@ -53,12 +53,12 @@ fn tools(ctx: &ViewContext, whose: &LogSources) -> Markup {
             label { "Revision " input type="number" name="revision" min="1" value=(param("revision")) placeholder="all"; }
             label { "Contains " input type="search" name="q" value=(param("q")); }
             button { "Show" }
-            @if has_lines(ctx, whose) {
+            @if has_lines(ctx, log_sources) {
                 a.button href={ (path(&["logs", "download"])) "?of=" (encode(param("of"))) (revision) } { "Download all" }
             }
         }
-        @if !whose.unknown.is_empty() {
-            p.refusal role="alert" { "No service, stack, node or task is named " (whose.unknown.join(", ")) "."
+        @if !log_sources.unknown.is_empty() {
+            p.refusal role="alert" { "No service, stack, node or task is named " (log_sources.unknown.join(", ")) "."
                 @if ctx.data.log.iter().any(|line| !line.source_name.is_empty()) {
                     " The logs of a removed service are retained for up to 7 days."
                 }

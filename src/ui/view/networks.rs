@@ -5,7 +5,7 @@ use swarmr_api_types::format::natural;
 use swarmr_state::{Cluster, Network};
 
 use crate::context::ViewContext;
-use crate::parts::{Part, RenderedView, Tone, count, network_link, none_yet, paginate, state};
+use crate::parts::{Part, RenderedView, Tone, count, empty_state, network_link, paginate, state};
 
 /// Rows per page.
 const ROWS: usize = 50;
@@ -16,7 +16,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     let (shown, pages) = paginate(&networks, ROWS, ctx);
     let body = html! {
         @if let Some(cluster) = ctx.state.cluster().filter(|_| ctx.namespaces.is_none()) { p { (pools(cluster, &networks)) } }
-        @if shown.is_empty() { (none_yet(&["swarmr network create"])) } @else {
+        @if shown.is_empty() { (empty_state(&["swarmr network create"])) } @else {
             table {
                 thead { tr { @for name in ["Name", "Subnet", "Addresses in use", "Kind"] { th scope="col" { (name) } } } }
                 tbody { @for network in shown { (row(network)) } }

@@ -24,7 +24,7 @@ pub(super) fn render(ctx: &ViewContext, node: &Node) -> RenderedView {
         format!("Node {}", node.name_text()),
         vec![
             summary(ctx, node, &shown),
-            leaving(&shown),
+            drain_progress(&shown),
             load::part(ctx),
             tasks(ctx, node),
         ],
@@ -60,7 +60,7 @@ fn summary(ctx: &ViewContext, node: &Node, shown: &wire::Node) -> Part {
         ]))
         p.buttons {
             a.button href={ (path(&["logs"])) "?of=" (id) } { "Logs" }
-            (buttons(role, &NodeChange::that_fit(node), &id))
+            (buttons(role, &NodeChange::applicable(node), &id))
             @if node.is_down() { (button(role, &Removal::Node, &id)) }
         }
     };
@@ -68,7 +68,7 @@ fn summary(ctx: &ViewContext, node: &Node, shown: &wire::Node) -> Part {
 }
 
 /// Renders the tasks that remain on a draining node.
-fn leaving(shown: &wire::Node) -> Part {
+fn drain_progress(shown: &wire::Node) -> Part {
     let drain = shown.swarmr.as_ref().and_then(|it| it.drain.as_ref());
     let tasks = drain.map_or(&[][..], |drain| drain.tasks.as_slice());
     let tasks = short_list(tasks, |task| html! { (task.name) ": " (task.reason) });

@@ -27,7 +27,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
         other.is_down().cmp(&one.is_down()).then_with(names)
     });
     let (shown, pages) = paginate(&nodes, NODES, ctx);
-    let mut parts = vec![nowhere(ctx)];
+    let mut parts = vec![unassigned_tasks(ctx)];
     parts.extend(shown.iter().map(|node| card(ctx, node)));
     parts.push(Part::plain("pages", pages));
     RenderedView {
@@ -37,7 +37,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
 }
 
 /// Renders the tasks that are not assigned to a node.
-fn nowhere(ctx: &ViewContext) -> Part {
+fn unassigned_tasks(ctx: &ViewContext) -> Part {
     let tasks: Vec<&Task> = ctx.state.unassigned().map(|task| &**task).collect();
     let body = (!tasks.is_empty()).then(|| chips(ctx, &tasks));
     Part::section("nowhere", "Unscheduled tasks", body)

@@ -9,7 +9,7 @@ use swarmr_spec::network_policy::PolicyRule;
 use crate::change::{Removal, button, object};
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, ago, facts, head, labels, links, namespace_link, none_yet, paginate,
+    Part, RenderedView, ago, empty_state, facts, head, labels, links, namespace_link, paginate,
     short_list,
 };
 
@@ -22,7 +22,7 @@ pub(super) fn list(ctx: &ViewContext) -> RenderedView {
     let (shown, pages) = paginate(&all, ROWS, ctx);
     let shown = network_policy::render_all(shown.iter().copied(), &ctx.state);
     let body = html! {
-        @if shown.is_empty() { (none_yet(&["swarmr network policy create"])) } @else {
+        @if shown.is_empty() { (empty_state(&["swarmr network policy create"])) } @else {
             table {
                 (head(&["Name", "Selector", "Services", "Ingress", "Egress"]))
                 tbody { @for policy in &shown { (row(policy)) } }

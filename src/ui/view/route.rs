@@ -26,9 +26,9 @@ pub(super) fn render(ctx: &ViewContext, host: &str) -> Result<RenderedView, NotF
     }
     let (shown, pages) = paginate(routes, ROUTES, ctx);
     let mut parts: Vec<Part> = (shown.iter().enumerate())
-        .map(|(place, route)| {
+        .map(|(index, route)| {
             let heading = format!("Path {}", route.path);
-            Part::section(&format!("path{place}"), &heading, Some(details(ctx, route)))
+            Part::section(&format!("path{index}"), &heading, Some(details(ctx, route)))
         })
         .collect();
     let mut certificates = routes.iter().filter_map(|it| it.certificate.as_ref());

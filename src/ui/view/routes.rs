@@ -10,7 +10,7 @@ use swarmr_state::objects::selector::route_id;
 use super::traffic;
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, count, head, links, none_yet, paginate, route_link, state,
+    Part, RenderedView, Tone, count, empty_state, head, links, paginate, route_link, state,
 };
 
 /// Rows per page.
@@ -20,7 +20,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     let routes = &ctx.data.routes.routes;
     let (shown, pages) = paginate(routes, ROWS, ctx);
     let body = html! {
-        @if shown.is_empty() { (none_yet(&["swarmr service update --route-add"])) }
+        @if shown.is_empty() { (empty_state(&["swarmr service update --route-add"])) }
         @else { (table(shown, None)) }
         (pages)
         (traffic_error(ctx))
@@ -71,8 +71,8 @@ fn row(route: &RouteInfo, service: Option<ServiceId>) -> Markup {
             td {
                 @match own {
                     Some(own) => (own.route.port),
-                    None => @for (place, target) in route.targets.iter().enumerate() {
-                        @if place > 0 { ", " }
+                    None => @for (index, target) in route.targets.iter().enumerate() {
+                        @if index > 0 { ", " }
                         (target_link(target))
                     },
                 }

@@ -7,7 +7,7 @@ use swarmr_spec::Timestamp;
 use swarmr_state::Service;
 use swarmr_state::objects::scaling::Scaling;
 
-use super::load::reach;
+use super::load::history_note;
 use crate::chart::Chart;
 use crate::context::{Span, ViewContext};
 use crate::parts::Part;
@@ -21,7 +21,7 @@ pub(super) fn part(ctx: &ViewContext, service: &Service) -> Part {
         let now = service.spec.replicas().unwrap_or_default();
         let first = service.scaling.steps.first();
         let first = first.map_or(ctx.now, |step| step.at);
-        let length = Span::requested(&ctx.query).back_to(first, ctx.now);
+        let length = Span::requested(&ctx.query).range_since(first, ctx.now);
         let moments = (1..=STEPS).map(|step| {
             let ago = length.0 / STEPS * (STEPS - step);
             Timestamp(ctx.now.0 - ago)
@@ -35,13 +35,13 @@ pub(super) fn part(ctx: &ViewContext, service: &Service) -> Part {
             samples: &samples,
             length,
             // Scale the axis to the highest possible replica count.
-            least: autoscale.widest().max.max(1) as f64,
+            min_y_max: autoscale.widest().max.max(1) as f64,
             write: number,
         };
         html! {
             ul { @for line in lines { li { (line) } } }
             @if !service.scaling.steps.is_empty() {
-                p { (reach(ctx, length)) }
+                p { (history_note(ctx, length)) }
                 div.charts { (chart.render()) }
             }
         }
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_remembered_is_shown() {
+    fn scaling_chart_shows_only_recorded_history() {
         let step = |at, from, to| ScaleStep {
             version: 1,
             at: Timestamp(at),

@@ -8,8 +8,8 @@ use swarmr_api_types::selector::{self, SelectorMember, SelectorService};
 use crate::change::{Removal, button, object};
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, count, facts, head, labels, links, namespace_link, node_link,
-    none_yet, paginate, path, state, unbroken,
+    Part, RenderedView, Tone, ago, count, empty_state, facts, head, labels, links, namespace_link,
+    node_link, paginate, path, state, unbroken,
 };
 
 const KIND: ObjectKind = ObjectKind::SelectorService;
@@ -20,7 +20,7 @@ pub(super) fn list(ctx: &ViewContext) -> RenderedView {
     let all: Vec<_> = ctx.state.selector_services().collect();
     let (shown, pages) = paginate(&all, ROWS, ctx);
     let body = html! {
-        @if shown.is_empty() { (none_yet(&["swarmr selector create"])) } @else {
+        @if shown.is_empty() { (empty_state(&["swarmr selector create"])) } @else {
             table {
                 (head(&["Name", "Ready members", "Selector", "Address", "Ports"]))
                 tbody { @for it in shown { (row(&selector::render(it, &ctx.state))) } }

@@ -14,8 +14,8 @@ use super::overview::progress;
 use crate::change::form;
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, count, none_yet, paginate, path, service_link, stack_of, state,
-    unbroken,
+    Part, RenderedView, Tone, ago, count, empty_state, paginate, path, service_link, stack_of,
+    state, unbroken,
 };
 
 /// Rows per page.
@@ -27,7 +27,7 @@ enum Order {
     /// By stack, then by name.
     Name,
     /// Most missing tasks first.
-    Trouble,
+    MissingTasks,
     /// Most recently updated first.
     Updated,
 }
@@ -35,7 +35,7 @@ enum Order {
 impl Order {
     const ALL: [(&'static str, &'static str, Self); 3] = [
         ("name", "Name", Self::Name),
-        ("trouble", "Missing tasks", Self::Trouble),
+        ("trouble", "Missing tasks", Self::MissingTasks),
         ("updated", "Last updated", Self::Updated),
     ];
 
@@ -53,7 +53,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     let (rows, pages) = paginate(&services, ROWS, ctx);
     let list = html! {
         @if !rows.is_empty() { (table(ctx, rows, order)) }
-        @else if ctx.state.services().next().is_none() { (none_yet(&["swarmr service create"])) }
+        @else if ctx.state.services().next().is_none() { (empty_state(&["swarmr service create"])) }
         @else { p { "No matching services." } }
         (pages)
     };
@@ -87,7 +87,7 @@ fn matching(ctx: &ViewContext, order: Order) -> Vec<&Arc<Service>> {
             let names = || natural::compare(one.name(), other.name());
             natural::compare(stack_of(one), stack_of(other)).then_with(names)
         }),
-        Order::Trouble => services.sort_by_cached_key(|service| {
+        Order::MissingTasks => services.sort_by_cached_key(|service| {
             let counts = wire::service::status(service, &ctx.state);
             let missing = counts.desired_tasks.saturating_sub(counts.running_tasks);
             (Reverse(missing), service.name().to_owned())
@@ -133,9 +133,9 @@ fn search(ctx: &ViewContext, order: Order) -> Markup {
 fn table(ctx: &ViewContext, rows: &[&Arc<Service>], order: Order) -> Markup {
     // Only this order keeps a stack's services together.
     let by_stack = order == Order::Name;
-    let begins_stack = |place: usize| {
-        let stack = stack_of(rows[place]);
-        let is_first = place == 0 || stack_of(rows[place - 1]) != stack;
+    let begins_stack = |index: usize| {
+        let stack = stack_of(rows[index]);
+        let is_first = index == 0 || stack_of(rows[index - 1]) != stack;
         (by_stack && is_first && !stack.is_empty()).then_some(stack)
     };
     html! {
@@ -148,8 +148,8 @@ fn table(ctx: &ViewContext, rows: &[&Arc<Service>], order: Order) -> Markup {
                 }
             }
             tbody {
-                @for (place, service) in rows.iter().enumerate() {
-                    @if let Some(stack) = begins_stack(place) {
+                @for (index, service) in rows.iter().enumerate() {
+                    @if let Some(stack) = begins_stack(index) {
                         tr { th.stack colspan="6" scope="rowgroup" { "Stack " (stack) } }
                     }
                     (row(ctx, service))

@@ -10,7 +10,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_state::Service;
 
 use crate::context::ViewContext;
-use crate::parts::{Part, RenderedView, Tone, count, none_yet, paginate, path, stack_of, state};
+use crate::parts::{Part, RenderedView, Tone, count, empty_state, paginate, path, stack_of, state};
 
 /// Rows per page.
 const ROWS: usize = 50;
@@ -25,7 +25,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     stacks.sort_by(|(one, _), (other, _)| natural::compare(one, other));
     let (shown, pages) = paginate(&stacks, ROWS, ctx);
     let body = html! {
-        @if shown.is_empty() { (none_yet(&["swarmr stack deploy"])) } @else {
+        @if shown.is_empty() { (empty_state(&["swarmr stack deploy"])) } @else {
             table {
                 thead { tr { @for name in ["Stack", "Services", "Tasks", "Actions"] { th scope="col" { (name) } } } }
                 tbody { @for (name, services) in shown { (row(ctx, name, services)) } }

@@ -39,7 +39,7 @@ fn summary(ctx: &ViewContext, volume: &Volume) -> Part {
     };
     let actions = buttons(
         ctx.role_for(&volume.name),
-        &VolumeChange::that_fit(volume),
+        &VolumeChange::applicable(volume),
         &volume.name,
     );
     let body = html! {

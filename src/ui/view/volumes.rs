@@ -59,7 +59,7 @@ fn row(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Markup {
                 }
             }
             td { (bytes(size(ctx, volume, copy))) }
-            td { @for (place, service) in volume.services.iter().enumerate() { @if place > 0 { ", " } (service_link(service)) } }
+            td { @for (index, service) in volume.services.iter().enumerate() { @if index > 0 { ", " } (service_link(service)) } }
         }
     }
 }

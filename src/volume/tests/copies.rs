@@ -33,9 +33,9 @@ struct Transfer {
 }
 
 /// A stream that breaks after the target has read some bytes.
-struct Breaking(UnixStream, u64);
+struct FailingStream(UnixStream, u64);
 
-impl Read for Breaking {
+impl Read for FailingStream {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let read = (&self.0).take(self.1).read(bytes)?;
         self.1 -= read as u64;
@@ -43,7 +43,7 @@ impl Read for Breaking {
     }
 }
 
-impl Write for Breaking {
+impl Write for FailingStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.write(bytes)
     }
@@ -79,7 +79,7 @@ impl Transfer {
                     self.source.send(&self.pair.from, round, theirs)
                 }
             });
-            let stream = Breaking(ours, limit);
+            let stream = FailingStream(ours, limit);
             let received = self.target.receive(&self.pair.to, stream, &mut |_| Ok(()));
             self.read = sending.join().unwrap().unwrap_or(0);
             received

@@ -81,8 +81,8 @@ fn a_mount_inside_the_volume_is_no_sub_path_and_keeps_its_group() {
     fs::create_dir_all(&mounted).unwrap();
     fs::create_dir(&outside).unwrap();
     fs::write(outside.join("file"), "").unwrap();
-    let look = || [outside.clone(), outside.join("file")].map(|it| owner_and_mode(&it));
-    let before = look();
+    let snapshot = || [outside.clone(), outside.join("file")].map(|it| owner_and_mode(&it));
+    let before = snapshot();
     mount_bind(&outside, &mounted).unwrap();
     let opened = open_sub_path(&root, "mounted/new", true);
     let grouped = set_group(&root, 2000);
@@ -90,5 +90,5 @@ fn a_mount_inside_the_volume_is_no_sub_path_and_keeps_its_group() {
     grouped.unwrap();
     let error = opened.unwrap_err().to_string();
     assert!(error.contains("leads out of the volume"), "{error}");
-    assert_eq!((owner_and_mode(&root).1, look()), (2000, before));
+    assert_eq!((owner_and_mode(&root).1, snapshot()), (2000, before));
 }

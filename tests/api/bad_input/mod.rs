@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 use swarmr::api::EngineAddress;
 
 use super::fake_control::FakeControl;
-use super::harness::{Answer, Recorded, Server, service};
+use super::harness::{Recorded, Server, TestResponse, service};
 
 /// Asserts that the response has this status and that its message contains `says`.
-fn verify(asked: &str, answer: &Answer, status: u16, says: &str) {
-    let output = answer.message();
-    assert_eq!(answer.status.as_u16(), status, "{asked}\n{output}");
-    assert!(output.contains(says), "{asked}\n{output}");
+fn verify(asked: &str, response: &TestResponse, status: u16, expected_text: &str) {
+    let output = response.message();
+    assert_eq!(response.status.as_u16(), status, "{asked}\n{output}");
+    assert!(output.contains(expected_text), "{asked}\n{output}");
 }
 
 #[tokio::test]
@@ -23,12 +23,12 @@ async fn all_problems_of_a_service_are_reported_at_once() {
         "Name": "-", "TaskTemplate": {"ContainerSpec": {"Image": "Bad"}, "Resources": {"Limits": {"MemoryBytes": 1}}},
         "UpdateConfig": {"MaxFailureRatio": 2}
     });
-    let answer = server
+    let response = server
         .post("/services/create", &body)
         .await
         .expect(400)
         .json();
-    let fields: Vec<&str> = answer["problems"]
+    let fields: Vec<&str> = response["problems"]
         .as_array()
         .unwrap()
         .iter()
@@ -43,9 +43,9 @@ async fn all_problems_of_a_service_are_reported_at_once() {
             "UpdateConfig.MaxFailureRatio"
         ]
     );
-    for problem in answer["problems"].as_array().unwrap() {
+    for problem in response["problems"].as_array().unwrap() {
         assert!(
-            answer["message"]
+            response["message"]
                 .as_str()
                 .unwrap()
                 .contains(problem["allowed"].as_str().unwrap())
@@ -54,7 +54,7 @@ async fn all_problems_of_a_service_are_reported_at_once() {
 }
 
 #[tokio::test]
-async fn bad_requests_about_everything_else_are_refused() {
+async fn invalid_requests_for_other_objects_are_rejected() {
     let server = Server::manager();
     server
         .post("/services/create", &service("web", "nginx"))
@@ -142,8 +142,8 @@ async fn bad_requests_about_everything_else_are_refused() {
     ];
     let before = server.control.state();
     for (method, path, body, status, message) in rows {
-        let answer = server
-            .ask(
+        let response = server
+            .http_request(
                 method,
                 &path
                     .replace('{', "%7B")
@@ -152,8 +152,8 @@ async fn bad_requests_about_everything_else_are_refused() {
                 &body,
             )
             .await;
-        verify(&format!("{method} {path}"), &answer, status, message);
-        assert_eq!(answer.headers["api-version"], "1.53");
+        verify(&format!("{method} {path}"), &response, status, message);
+        assert_eq!(response.headers["api-version"], "1.53");
     }
     let after = server.control.state();
     assert!(before.nodes().eq(after.nodes()));
@@ -219,8 +219,8 @@ async fn joining_and_initialising_badly_is_refused() {
         ("/swarm/leave", json!({}), 503, "not part of a swarm"),
     ];
     for (path, body, status, message) in rows {
-        let answer = server.post(path, &body).await;
-        verify(&format!("{path} {body}"), &answer, status, message);
+        let response = server.post(path, &body).await;
+        verify(&format!("{path} {body}"), &response, status, message);
     }
     assert_eq!(server.control.state().index(), 0);
 }

@@ -330,8 +330,8 @@ async fn bad_services_are_refused_with_what_is_allowed() {
         ),
     ];
     for (body, status, message) in rows {
-        let answer = server.ask("POST", "/services/create", &body).await;
-        verify(&body, &answer, status, message);
+        let response = server.http_request("POST", "/services/create", &body).await;
+        verify(&body, &response, status, message);
     }
     assert_eq!(
         before.services().count(),

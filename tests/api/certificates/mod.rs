@@ -296,7 +296,7 @@ async fn a_certificate_is_removed_when_it_is_due_and_has_no_route() {
     add_route(&server, HOST, "acme").await;
     let certificate = issued(&server, HOST).await;
     server
-        .ask("DELETE", "/services/shop-test", "")
+        .http_request("DELETE", "/services/shop-test", "")
         .await
         .expect(200);
     WAIT.poll(|| {

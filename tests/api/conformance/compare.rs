@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// Keys whose values differ from run to run; their types do not.
-const OF_THE_RUN: [&str; 22] = [
+const VOLATILE_KEYS: [&str; 22] = [
     "ID",
     "Id",
     "Index",
@@ -28,7 +28,7 @@ const OF_THE_RUN: [&str; 22] = [
     "timeNano",
 ];
 /// Fields that only some engines report, and the option with which swarmr reports encryption.
-const MAY_BE_MORE: [&str; 4] = ["Volumes", "EnableIPv4", "Containers", "encrypted"];
+const OPTIONAL_KEYS: [&str; 4] = ["Volumes", "EnableIPv4", "Containers", "encrypted"];
 
 /// Indexing with a new key leaves a null behind.
 pub(super) fn drop_nulls(value: &mut Value) {
@@ -43,17 +43,17 @@ pub(super) fn drop_nulls(value: &mut Value) {
 }
 
 #[track_caller]
-pub(super) fn assert_same(got: &mut Value, wanted: &mut Value, what: &str) {
-    if wanted["Endpoint"]["VirtualIPs"].is_null() {
-        if let Some(endpoint) = wanted.get_mut("Endpoint").and_then(Value::as_object_mut) {
+pub(super) fn assert_same(got: &mut Value, expected: &mut Value, what: &str) {
+    if expected["Endpoint"]["VirtualIPs"].is_null() {
+        if let Some(endpoint) = expected.get_mut("Endpoint").and_then(Value::as_object_mut) {
             endpoint.remove("VirtualIPs");
         }
-        if wanted.get("Endpoint").is_some_and(Value::is_null) {
-            wanted.as_object_mut().unwrap().remove("Endpoint");
+        if expected.get("Endpoint").is_some_and(Value::is_null) {
+            expected.as_object_mut().unwrap().remove("Endpoint");
         }
     }
     let mut differences = Vec::new();
-    compare(got, wanted, "", "", &mut differences);
+    compare(got, expected, "", "", &mut differences);
     assert!(
         differences.is_empty(),
         "{what} differs:\n{}\ngot {got:#}",
@@ -61,41 +61,43 @@ pub(super) fn assert_same(got: &mut Value, wanted: &mut Value, what: &str) {
     );
 }
 
-fn compare(got: &Value, wanted: &Value, path: &str, key: &str, differences: &mut Vec<String>) {
-    match (got, wanted) {
-        (Value::Object(got), Value::Object(wanted)) => {
-            for (name, wanted) in wanted {
+fn compare(got: &Value, expected: &Value, path: &str, key: &str, differences: &mut Vec<String>) {
+    match (got, expected) {
+        (Value::Object(got), Value::Object(expected)) => {
+            for (name, expected) in expected {
                 match got.get(name) {
-                    Some(got) => compare(got, wanted, &format!("{path}.{name}"), name, differences),
+                    Some(got) => {
+                        compare(got, expected, &format!("{path}.{name}"), name, differences)
+                    }
                     None => differences.push(format!("{path}.{name} is missing")),
                 }
             }
-            for name in got.keys().filter(|name| !wanted.contains_key(*name)) {
-                if !MAY_BE_MORE.contains(&name.as_str()) {
+            for name in got.keys().filter(|name| !expected.contains_key(*name)) {
+                if !OPTIONAL_KEYS.contains(&name.as_str()) {
                     differences.push(format!("{path}.{name} is unexpected"));
                 }
             }
         }
-        (Value::Array(got), Value::Array(wanted)) => {
-            if got.len() != wanted.len() {
+        (Value::Array(got), Value::Array(expected)) => {
+            if got.len() != expected.len() {
                 differences.push(format!(
                     "{path} has {} items, not {}",
                     got.len(),
-                    wanted.len()
+                    expected.len()
                 ));
             }
-            for (place, (got, wanted)) in got.iter().zip(wanted).enumerate() {
-                compare(got, wanted, &format!("{path}[{place}]"), key, differences);
+            for (place, (got, expected)) in got.iter().zip(expected).enumerate() {
+                compare(got, expected, &format!("{path}[{place}]"), key, differences);
             }
         }
-        (got, wanted) if OF_THE_RUN.contains(&key) => {
-            if std::mem::discriminant(got) != std::mem::discriminant(wanted) {
-                differences.push(format!("{path} is {got}, of another type than {wanted}"));
+        (got, expected) if VOLATILE_KEYS.contains(&key) => {
+            if std::mem::discriminant(got) != std::mem::discriminant(expected) {
+                differences.push(format!("{path} is {got}, of another type than {expected}"));
             }
         }
-        (got, wanted) => {
-            if got != wanted {
-                differences.push(format!("{path} is {got}, not {wanted}"));
+        (got, expected) => {
+            if got != expected {
+                differences.push(format!("{path} is {got}, not {expected}"));
             }
         }
     }

@@ -18,8 +18,8 @@ const RECORDED: [&str; 2] = ["api-1.41", "api-1.56"];
 async fn recorded_services(server: &Server, recorded: &Recorded) -> Vec<Value> {
     let network = json!({"Name": "ov1", "Driver": "overlay", "CheckDuplicate": true});
     server.post("/networks/create", &network).await.expect(201);
-    let wanted: Vec<Value> = recorded.read("services_status").as_array().unwrap().clone();
-    for service in &wanted {
+    let expected: Vec<Value> = recorded.read("services_status").as_array().unwrap().clone();
+    for service in &expected {
         let first = service.get("PreviousSpec").unwrap_or(&service["Spec"]);
         let created = server
             .post("/services/create", &with_network_names(first))
@@ -38,7 +38,7 @@ async fn recorded_services(server: &Server, recorded: &Recorded) -> Vec<Value> {
                 .expect(200);
         }
     }
-    wanted
+    expected
 }
 
 /// Replaces network IDs with names, which clients may also send.
@@ -59,7 +59,7 @@ async fn services_match_the_engine_format() {
     for version in RECORDED {
         let recorded = Recorded::load(version);
         let server = Server::start(FakeControl::manager(&recorded), EngineAddress::Fake);
-        let wanted = recorded_services(&server, &recorded).await;
+        let expected = recorded_services(&server, &recorded).await;
         let node = recorded.node;
         let job = service_id(&server, "job");
         for number in 0..2 {
@@ -78,9 +78,9 @@ async fn services_match_the_engine_format() {
             }
         }
         let got = server.get("/v1.41/services?status=true").await.json();
-        for mut wanted in wanted {
-            let name = wanted["Spec"]["Name"].clone();
-            leave_out_the_mesh(&mut wanted["Endpoint"]["VirtualIPs"], |vip| {
+        for mut expected in expected {
+            let name = expected["Spec"]["Name"].clone();
+            remove_ingress_entries(&mut expected["Endpoint"]["VirtualIPs"], |vip| {
                 vip["Addr"].as_str().unwrap().starts_with("10.0.0.")
             });
             let got = got
@@ -91,9 +91,15 @@ async fn services_match_the_engine_format() {
                 .unwrap();
             let mut got = got.clone();
             // The task counts depend on the moment of the recording.
-            wanted["ServiceStatus"]["RunningTasks"] = got["ServiceStatus"]["RunningTasks"].clone();
-            wanted["ServiceStatus"]["DesiredTasks"] = got["ServiceStatus"]["DesiredTasks"].clone();
-            assert_same(&mut got, &mut wanted, &format!("{version} service {name}"));
+            expected["ServiceStatus"]["RunningTasks"] =
+                got["ServiceStatus"]["RunningTasks"].clone();
+            expected["ServiceStatus"]["DesiredTasks"] =
+                got["ServiceStatus"]["DesiredTasks"].clone();
+            assert_same(
+                &mut got,
+                &mut expected,
+                &format!("{version} service {name}"),
+            );
         }
     }
 }
@@ -104,7 +110,7 @@ async fn defaults_are_inserted_where_an_engine_inserts_them() {
         let recorded = Recorded::load(version);
         let server = Server::start(FakeControl::manager(&recorded), EngineAddress::Fake);
         recorded_services(&server, &recorded).await;
-        let mut wanted = recorded.read("service_insert_defaults");
+        let mut expected = recorded.read("service_insert_defaults");
         let mut got = server
             .get("/services/web?insertDefaults=true")
             .await
@@ -113,19 +119,19 @@ async fn defaults_are_inserted_where_an_engine_inserts_them() {
         // The two responses were recorded at different times in the service's life.
         assert_same(
             &mut got["Spec"]["TaskTemplate"]["RestartPolicy"],
-            &mut wanted["Spec"]["TaskTemplate"]["RestartPolicy"],
+            &mut expected["Spec"]["TaskTemplate"]["RestartPolicy"],
             version,
         );
         for key in ["UpdateConfig", "RollbackConfig", "Mode", "EndpointSpec"] {
             let got = &mut got["Spec"][key];
-            let wanted = &mut wanted["Spec"][key];
-            assert_same(got, wanted, &format!("{version} {key}"));
+            let expected = &mut expected["Spec"][key];
+            assert_same(got, expected, &format!("{version} {key}"));
         }
         let keys =
             |value: &Value| -> Vec<String> { value.as_object().unwrap().keys().cloned().collect() };
         assert_eq!(
             keys(&got["Spec"]["TaskTemplate"]["ContainerSpec"]),
-            keys(&wanted["Spec"]["TaskTemplate"]["ContainerSpec"]),
+            keys(&expected["Spec"]["TaskTemplate"]["ContainerSpec"]),
             "{version}"
         );
     }
@@ -157,31 +163,31 @@ async fn tasks_match_the_engine_format() {
         let got = server.get("/tasks").await.expect(200).json();
         let image_env = |spec: &Value| spec["ContainerSpec"]["Args"].clone();
         let mut compared = 0;
-        for mut wanted in recorded.read("tasks").as_array().unwrap().clone() {
+        for mut expected in recorded.read("tasks").as_array().unwrap().clone() {
             let found = got.as_array().unwrap().iter().find(|task| {
-                task["Status"]["State"] == wanted["Status"]["State"]
-                    && image_env(&task["Spec"]) == image_env(&wanted["Spec"])
+                task["Status"]["State"] == expected["Status"]["State"]
+                    && image_env(&task["Spec"]) == image_env(&expected["Spec"])
             });
             let Some(got) = found else { continue };
             let mut got = got.clone();
-            leave_out_the_mesh(&mut wanted["NetworksAttachments"], |attachment| {
+            remove_ingress_entries(&mut expected["NetworksAttachments"], |attachment| {
                 attachment["Network"]["Spec"]["Ingress"] == true
             });
             // The recorded engine lists each host port twice, and its tasks ran different specs.
-            if let Some(ports) = wanted["Status"]["PortStatus"]["Ports"].as_array_mut() {
+            if let Some(ports) = expected["Status"]["PortStatus"]["Ports"].as_array_mut() {
                 ports.dedup();
             }
-            wanted["Spec"]["ContainerSpec"] = got["Spec"]["ContainerSpec"].clone();
-            if let Some(attachments) = wanted["NetworksAttachments"].as_array_mut() {
+            expected["Spec"]["ContainerSpec"] = got["Spec"]["ContainerSpec"].clone();
+            if let Some(attachments) = expected["NetworksAttachments"].as_array_mut() {
                 // swarmr also reports that the network is not encrypted.
                 let driver =
                     &mut got["NetworksAttachments"][0]["Network"]["Spec"]["DriverConfiguration"];
                 driver.as_object_mut().unwrap().remove("Options");
                 attachments[0]["Addresses"] = got["NetworksAttachments"][0]["Addresses"].clone();
             }
-            drop_nulls(&mut wanted);
+            drop_nulls(&mut expected);
             drop_nulls(&mut got);
-            assert_same(&mut got, &mut wanted, &format!("{version} task"));
+            assert_same(&mut got, &mut expected, &format!("{version} task"));
             compared += 1;
         }
         assert!(compared >= 2, "{version}: only {compared} tasks compared");
@@ -196,18 +202,18 @@ async fn nodes_networks_secrets_and_configs_match_the_engine_format() {
         recorded_services(&server, &recorded).await;
 
         let mut got = server.get("/nodes").await.expect(200).json();
-        let mut wanted = recorded.read("nodes");
-        wanted[0]["Description"]["Engine"]["Plugins"] =
+        let mut expected = recorded.read("nodes");
+        expected[0]["Description"]["Engine"]["Plugins"] =
             got[0]["Description"]["Engine"]["Plugins"].clone();
         for (key, value) in [
             ("Hostname", json!("eco1")),
             ("Engine", got[0]["Description"]["Engine"].clone()),
         ] {
-            wanted[0]["Description"][key] = value;
+            expected[0]["Description"][key] = value;
         }
-        wanted[0]["Status"]["Addr"] = json!("10.99.0.1");
-        wanted[0]["ManagerStatus"]["Addr"] = json!("10.99.0.1:2377");
-        assert_same(&mut got, &mut wanted, &format!("{version} nodes"));
+        expected[0]["Status"]["Addr"] = json!("10.99.0.1");
+        expected[0]["ManagerStatus"]["Addr"] = json!("10.99.0.1:2377");
+        assert_same(&mut got, &mut expected, &format!("{version} nodes"));
 
         let got = server.get("/networks").await.expect(200).json();
         let list = recorded.read("networks");
@@ -221,28 +227,32 @@ async fn nodes_networks_secrets_and_configs_match_the_engine_format() {
                     .clone()
             };
             let mut got = of(&got);
-            let mut wanted = of(&list);
+            let mut expected = of(&list);
             if name == "ingress" {
                 // swarmr's ingress network also accepts IPv6 clients.
-                wanted["EnableIPv6"] = json!(true);
-                let configs = wanted["IPAM"]["Config"].as_array_mut().unwrap();
+                expected["EnableIPv6"] = json!(true);
+                let configs = expected["IPAM"]["Config"].as_array_mut().unwrap();
                 configs.push(got["IPAM"]["Config"][1].clone());
             }
-            assert_same(&mut got, &mut wanted, &format!("{version} network {name}"));
+            assert_same(
+                &mut got,
+                &mut expected,
+                &format!("{version} network {name}"),
+            );
         }
 
         let config = recorded.read("configs")[0]["Spec"].clone();
         server.post("/configs/create", &config).await.expect(201);
         let mut got = server.get("/configs").await.expect(200).json();
-        let mut wanted = recorded.read("configs");
-        assert_same(&mut got, &mut wanted, &format!("{version} configs"));
+        let mut expected = recorded.read("configs");
+        assert_same(&mut got, &mut expected, &format!("{version} configs"));
 
         let mut secret = recorded.read("secrets")[0]["Spec"].clone();
         secret["Data"] = json!("Yw==");
         server.post("/secrets/create", &secret).await.expect(201);
         let mut got = server.get("/secrets").await.expect(200).json();
-        let mut wanted = recorded.read("secrets");
-        assert_same(&mut got, &mut wanted, &format!("{version} secrets"));
+        let mut expected = recorded.read("secrets");
+        assert_same(&mut got, &mut expected, &format!("{version} secrets"));
     }
 }
 
@@ -254,17 +264,17 @@ async fn cluster_matches_the_engine_format() {
         let pool = json!(["10.0.0.0/8"]);
 
         let mut got = server.get("/swarm").await.expect(200).json();
-        let mut wanted = recorded.read("swarm");
+        let mut expected = recorded.read("swarm");
         // Newer engines show the default pool, older ones null.
-        wanted["DefaultAddrPool"] = pool.clone();
-        assert_same(&mut got, &mut wanted, &format!("{version} swarm"));
+        expected["DefaultAddrPool"] = pool.clone();
+        assert_same(&mut got, &mut expected, &format!("{version} swarm"));
 
         let mut got = server.get("/info").await.expect(200).json()["Swarm"].clone();
-        let mut wanted = recorded.read("info_swarm");
-        wanted["Cluster"]["DefaultAddrPool"] = pool;
-        wanted["NodeAddr"] = json!("10.99.0.1");
-        wanted["RemoteManagers"][0]["Addr"] = json!("10.99.0.1:2377");
-        assert_same(&mut got, &mut wanted, &format!("{version} info"));
+        let mut expected = recorded.read("info_swarm");
+        expected["Cluster"]["DefaultAddrPool"] = pool;
+        expected["NodeAddr"] = json!("10.99.0.1");
+        expected["RemoteManagers"][0]["Addr"] = json!("10.99.0.1:2377");
+        assert_same(&mut got, &mut expected, &format!("{version} info"));
 
         let keys =
             |value: &Value| -> Vec<String> { value.as_object().unwrap().keys().cloned().collect() };
@@ -277,10 +287,10 @@ async fn cluster_matches_the_engine_format() {
 async fn a_ping_has_the_headers_of_an_engine() {
     let server = Server::manager();
     for version in RECORDED {
-        let wanted = Recorded::load(version).read("ping_headers");
+        let expected = Recorded::load(version).read("ping_headers");
         for method in ["HEAD", "GET"] {
-            let got = server.ask(method, "/_ping", "").await.expect(200);
-            for (name, value) in wanted.as_object().unwrap() {
+            let got = server.http_request(method, "/_ping", "").await.expect(200);
+            for (name, value) in expected.as_object().unwrap() {
                 let of_the_engine = [
                     "Api-Version",
                     "Server",
@@ -309,8 +319,8 @@ async fn a_ping_has_the_headers_of_an_engine() {
 
 /// Removes ingress network entries. swarmr reaches services through their own networks, so they
 /// have no address on the ingress network.
-fn leave_out_the_mesh(list: &mut Value, is_of_the_mesh: impl Fn(&Value) -> bool) {
+fn remove_ingress_entries(list: &mut Value, is_ingress: impl Fn(&Value) -> bool) {
     if let Some(items) = list.as_array_mut() {
-        items.retain(|item| !is_of_the_mesh(item));
+        items.retain(|item| !is_ingress(item));
     }
 }

@@ -7,7 +7,7 @@ use hyper::Request;
 use swarmr::state::task::{Slot, TaskState};
 use tokio::time::timeout;
 
-use super::{Cluster, THERE};
+use super::{Cluster, REMOTE_NODE};
 use crate::api::harness::{Recorded, WAIT_LIMIT, send};
 
 const QUERY: &str = "stdout=1&stderr=1&timestamps=1&details=1";
@@ -24,7 +24,7 @@ fn texts(body: &Bytes) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn logs_of_all_nodes_are_one_in_the_order_of_their_times() {
+async fn logs_of_all_nodes_are_merged_by_timestamp() {
     let cluster = Cluster::start().await;
     let server = &cluster.server;
     let path = format!("/services/web/logs?{QUERY}");
@@ -36,16 +36,16 @@ async fn logs_of_all_nodes_are_one_in_the_order_of_their_times() {
         "2026-11-23T00:00:02.000000000Z b",
         "2026-11-23T00:00:03.000000000Z c",
     ]);
-    let answer = server.get(&path).await.expect(200);
-    assert_eq!(texts(&answer.body), ["a", "b", "c", "d"]);
+    let response = server.get(&path).await.expect(200);
+    assert_eq!(texts(&response.body), ["a", "b", "c", "d"]);
     let of_task = format!("/tasks/{}/logs?{QUERY}", cluster.theirs);
-    let answer = server.get(&of_task).await.expect(200);
-    assert_eq!(texts(&answer.body), ["b", "c"]);
+    let response = server.get(&of_task).await.expect(200);
+    assert_eq!(texts(&response.body), ["b", "c"]);
 
-    server.control.set_proxy(THERE, None);
-    let answer = server.get(&path).await.expect(200);
-    assert_eq!(texts(&answer.body), ["a", "d"]);
-    let text = String::from_utf8_lossy(&answer.body).into_owned();
+    server.control.set_proxy(REMOTE_NODE, None);
+    let response = server.get(&path).await.expect(200);
+    assert_eq!(texts(&response.body), ["a", "d"]);
+    let text = String::from_utf8_lossy(&response.body).into_owned();
     let missing = format!("web.2.{}", cluster.theirs);
     assert!(
         text.contains("incomplete log stream") && text.contains(&missing),
@@ -60,7 +60,7 @@ async fn logs_of_all_nodes_are_one_in_the_order_of_their_times() {
 }
 
 #[tokio::test]
-async fn a_followed_log_takes_in_tasks_that_come_later() {
+async fn followed_log_includes_new_tasks() {
     let cluster = Cluster::start().await;
     let server = &cluster.server;
     cluster
@@ -71,8 +71,8 @@ async fn a_followed_log_takes_in_tasks_that_come_later() {
         .set_log(&["2026-11-23T00:00:02.000000000Z there"]);
     server
         .control
-        .report(cluster.theirs, THERE, TaskState::Shutdown);
-    server.control.set_proxy(THERE, None);
+        .report(cluster.theirs, REMOTE_NODE, TaskState::Shutdown);
+    server.control.set_proxy(REMOTE_NODE, None);
     let request = Request::builder()
         .uri(format!("/services/web/logs?follow=1&{QUERY}"))
         .header("host", "docker")
@@ -81,9 +81,9 @@ async fn a_followed_log_takes_in_tasks_that_come_later() {
     let body = send(&server.socket, request).await.into_body();
     let mut pieces = std::pin::pin!(body.into_data_stream());
     let mut output = String::new();
-    let mut until = async |wanted: &str| {
+    let mut until = async |expected: &str| {
         let read = async {
-            while !output.contains(wanted) {
+            while !output.contains(expected) {
                 let piece = pieces
                     .next()
                     .await

@@ -22,7 +22,7 @@ use super::fake_control::FakeControl;
 use super::fake_engine::FakeEngine;
 use super::harness::{Recorded, Server, WAIT_LIMIT, send};
 
-const THERE: NodeId = NodeId::from_bits(77);
+const REMOTE_NODE: NodeId = NodeId::from_bits(77);
 /// A container that does not belong to a task.
 const PRIVATE: &str = "abcd";
 
@@ -41,14 +41,14 @@ impl Cluster {
         let here = FakeEngine::start().await;
         let there = FakeEngine::start().await;
         let server = Server::start(FakeControl::manager(&recorded), here.address());
-        server.control.add_worker(THERE, "eco2");
+        server.control.add_worker(REMOTE_NODE, "eco2");
         let proxy = EngineProxy::new(
             there.address(),
             recorded.cluster,
             TaskTracker::new(),
             CancellationToken::new(),
         );
-        server.control.set_proxy(THERE, Some(proxy));
+        server.control.set_proxy(REMOTE_NODE, Some(proxy));
         let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}});
         server.post("/services/create", &spec).await.expect(201);
         let web = server.control.state().find_service("web").unwrap().id;
@@ -61,7 +61,7 @@ impl Cluster {
             task
         };
         let ours = run(1, recorded.node, &here, 10);
-        let theirs = run(2, THERE, &there, 20);
+        let theirs = run(2, REMOTE_NODE, &there, 20);
         there.add_container(PRIVATE, 30, &json!({}));
         Self {
             here,
@@ -73,8 +73,8 @@ impl Cluster {
     }
 
     async fn list(&self, query: &str) -> Vec<String> {
-        let answer = self.server.get(&format!("/containers/json{query}")).await;
-        let listed = answer.expect(200).json();
+        let response = self.server.get(&format!("/containers/json{query}")).await;
+        let listed = response.expect(200).json();
         let ids = listed.as_array().unwrap().iter();
         ids.map(|it| it["Id"].as_str().unwrap().to_owned())
             .collect()
@@ -100,18 +100,18 @@ async fn a_list_has_the_containers_of_every_node() {
     );
     let mut listed = cluster.list("").await;
     listed.sort();
-    let mut wanted = all.to_vec();
-    wanted.sort();
-    assert_eq!(listed, wanted);
+    let mut expected = all.to_vec();
+    expected.sort();
+    assert_eq!(listed, expected);
     assert_eq!(cluster.list("?limit=1").await, [PRIVATE], "the latest");
     assert_eq!(
         cluster.list("?filters={%22node%22:[%22eco1%22]}").await,
         std::slice::from_ref(&ours)
     );
-    let asked = cluster.there.asked().join("\n");
+    let request_log = cluster.there.request_log().join("\n");
     assert!(
-        asked.contains("io.swarmr.cluster"),
-        "only tasks' containers are requested: {asked}"
+        request_log.contains("io.swarmr.cluster"),
+        "only tasks' containers are requested: {request_log}"
     );
     let relative = async |key: &str, to: &str| {
         let mut listed = cluster
@@ -131,19 +131,20 @@ async fn a_list_has_the_containers_of_every_node() {
         relative("since", &ours).await,
         [ours.clone(), theirs.clone()]
     );
-    let asked = cluster.there.asked();
-    let knows = |asked: &String| asked.contains("since") && asked.contains(&theirs);
-    assert!(asked.iter().any(knows), "{asked:?}");
+    let request_log = cluster.there.request_log();
+    let knows =
+        |request_log: &String| request_log.contains("since") && request_log.contains(&theirs);
+    assert!(request_log.iter().any(knows), "{request_log:?}");
     let unknown = format!(
         "/containers/json?filters={{%22since%22:[%22{}%22]}}",
         "0".repeat(64)
     );
     cluster.server.get(&unknown).await.expect(404);
 
-    cluster.server.control.set_proxy(THERE, None);
-    let answer = cluster.server.get("/containers/json").await.expect(200);
-    assert_eq!(answer.headers["x-swarmr-missing-nodes"], "eco2");
-    assert_eq!(answer.json().as_array().unwrap().len(), 1);
+    cluster.server.control.set_proxy(REMOTE_NODE, None);
+    let response = cluster.server.get("/containers/json").await.expect(200);
+    assert_eq!(response.headers["x-swarmr-missing-nodes"], "eco2");
+    assert_eq!(response.json().as_array().unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -164,13 +165,20 @@ async fn a_command_runs_in_a_container_on_another_node() {
             .await
             .expect(if known { 200 } else { 404 });
         assert!(!known || found.json()["Id"] == id.as_str());
-        assert!(cluster.there.asked().last().unwrap().contains(&reference));
+        assert!(
+            cluster
+                .there
+                .request_log()
+                .last()
+                .unwrap()
+                .contains(&reference)
+        );
     }
     let made = server
         .post(&format!("/containers/{id}/exec"), &json!({}))
         .await;
     let exec = made.expect(201).json()["Id"].as_str().unwrap().to_owned();
-    assert_eq!(exec, format!("e.{THERE}"));
+    assert_eq!(exec, format!("e.{REMOTE_NODE}"));
 
     let request = Request::builder()
         .method("POST")
@@ -191,17 +199,17 @@ async fn a_command_runs_in_a_container_on_another_node() {
         assert_eq!(output, "hellogot 5 bytes");
     };
     timeout(WAIT_LIMIT, conversation).await.unwrap();
-    let here = cluster.here.asked();
+    let here = cluster.here.request_log();
     assert!(!here.iter().any(|line| line.contains("exec")), "{here:?}");
 }
 
 #[tokio::test]
-async fn a_request_becomes_a_connection_to_a_port_of_a_container_on_another_node() {
+async fn connect_tunnels_to_a_container_port_on_another_node() {
     let cluster = Cluster::start().await;
     // The fake engines' containers share this process's network namespace.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let ask = async |container: &str, port: u16| {
+    let http_request = async |container: &str, port: u16| {
         let request = Request::builder()
             .method("POST")
             .uri(format!(
@@ -214,7 +222,7 @@ async fn a_request_becomes_a_connection_to_a_port_of_a_container_on_another_node
         send(&cluster.server.socket, request).await
     };
     for task in [cluster.ours, cluster.theirs] {
-        let mut response = ask(&container(task), port).await;
+        let mut response = http_request(&container(task), port).await;
         assert_eq!(response.status().as_u16(), 101);
         let mut client = TokioIo::new(hyper::upgrade::on(&mut response).await.unwrap());
         let (mut application, _) = listener.accept().await.unwrap();
@@ -233,11 +241,11 @@ async fn a_request_becomes_a_connection_to_a_port_of_a_container_on_another_node
     drop(listener);
     let theirs = container(cluster.theirs);
     assert_eq!(
-        ask(&theirs, port).await.status().as_u16(),
+        http_request(&theirs, port).await.status().as_u16(),
         502,
         "nothing listens on the port"
     );
-    assert_eq!(ask(&theirs, 0).await.status().as_u16(), 400);
+    assert_eq!(http_request(&theirs, 0).await.status().as_u16(), 400);
     let path = format!("/swarmr/v1/containers/{theirs}/connect?port=80");
     let refused = cluster.server.post(&path, &json!({})).await.expect(400);
     assert!(
@@ -251,13 +259,20 @@ async fn a_request_becomes_a_connection_to_a_port_of_a_container_on_another_node
 async fn unsupported_cross_node_request_is_rejected_with_the_node_name() {
     let cluster = Cluster::start().await;
     let path = format!("/containers/{}", container(cluster.theirs));
-    let refused = cluster.server.ask("DELETE", &path, "").await.expect(409);
+    let refused = cluster
+        .server
+        .http_request("DELETE", &path, "")
+        .await
+        .expect(409);
     assert!(
         refused.message().contains("on node eco2"),
         "{}",
         refused.message()
     );
-    cluster.server.control.node_state(THERE, NodeState::Down);
+    cluster
+        .server
+        .control
+        .node_state(REMOTE_NODE, NodeState::Down);
     let refused = cluster
         .server
         .get(&format!("{path}/json"))
@@ -271,13 +286,13 @@ async fn unsupported_cross_node_request_is_rejected_with_the_node_name() {
 }
 
 #[tokio::test]
-async fn a_node_lets_others_use_the_containers_of_tasks_only() {
+async fn node_exposes_only_task_containers_to_peers() {
     let cluster = Cluster::start().await;
-    let ask = async |method: &str, path: &str| {
+    let http_request = async |method: &str, path: &str| {
         let stream = cluster
             .server
             .control
-            .reach_engine(THERE, "")
+            .reach_engine(REMOTE_NODE, "")
             .await
             .unwrap();
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
@@ -296,30 +311,30 @@ async fn a_node_lets_others_use_the_containers_of_tasks_only() {
     };
     let theirs = container(cluster.theirs);
     assert_eq!(
-        ask("GET", &format!("/v1.41/containers/{theirs}/json")).await,
+        http_request("GET", &format!("/v1.41/containers/{theirs}/json")).await,
         200
     );
     assert_eq!(
-        ask("GET", &format!("/v1.41/containers/{PRIVATE}/json")).await,
+        http_request("GET", &format!("/v1.41/containers/{PRIVATE}/json")).await,
         404
     );
     assert_eq!(
-        ask("POST", &format!("/v1.41/containers/{PRIVATE}/exec")).await,
+        http_request("POST", &format!("/v1.41/containers/{PRIVATE}/exec")).await,
         404
     );
     assert_eq!(
-        ask("POST", &format!("/containers/{PRIVATE}/connect?port=80")).await,
+        http_request("POST", &format!("/containers/{PRIVATE}/connect?port=80")).await,
         404
     );
-    assert_eq!(ask("GET", "/v1.41/exec/other/json").await, 404);
+    assert_eq!(http_request("GET", "/v1.41/exec/other/json").await, 404);
     assert_eq!(
-        ask("DELETE", &format!("/v1.41/containers/{theirs}")).await,
+        http_request("DELETE", &format!("/v1.41/containers/{theirs}")).await,
         403
     );
-    assert_eq!(ask("POST", "/v1.41/containers/create").await, 403);
-    let asked = cluster.there.asked().join("\n");
+    assert_eq!(http_request("POST", "/v1.41/containers/create").await, 403);
+    let request_log = cluster.there.request_log().join("\n");
     assert!(
-        !asked.contains("DELETE") && !asked.contains("create"),
-        "{asked}"
+        !request_log.contains("DELETE") && !request_log.contains("create"),
+        "{request_log}"
     );
 }

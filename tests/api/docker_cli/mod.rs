@@ -261,7 +261,7 @@ async fn refusals_reach_the_user() {
 }
 
 #[tokio::test]
-async fn a_cluster_is_made_and_left_by_the_docker_cli() {
+async fn docker_cli_initializes_and_leaves_a_cluster() {
     for client in clients() {
         let server = Server::start(FakeControl::outside(), swarmr::api::EngineAddress::Fake);
         let docker = Docker::new(&client, &server);

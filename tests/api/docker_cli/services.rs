@@ -7,7 +7,7 @@ use super::{Docker, clients};
 use crate::api::harness::{Recorded, Server, WAIT, WAIT_LIMIT};
 
 #[tokio::test]
-async fn services_are_made_shown_scaled_and_removed() {
+async fn services_are_created_inspected_scaled_and_removed() {
     for client in clients() {
         let server = Server::manager();
         let docker = Docker::new(&client, &server);
@@ -164,7 +164,7 @@ async fn a_client_that_waits_sees_its_service_converge() {
 }
 
 #[tokio::test]
-async fn secrets_and_configs_are_made_and_used_by_services() {
+async fn secrets_and_configs_are_created_and_used_by_services() {
     for client in clients() {
         let server = Server::manager();
         let docker = Docker::new(&client, &server);
@@ -207,8 +207,8 @@ async fn secrets_and_configs_are_made_and_used_by_services() {
         );
         assert_eq!(container("Configs").await[0]["ConfigName"], "site");
         let (success, _, stderr) = docker.try_run(&["secret", "rm", "db"]).await;
-        let wanted = "secret 'db' is in use by the following service: web";
-        assert!(!success && stderr.contains(wanted), "{stderr}");
+        let expected = "secret 'db' is in use by the following service: web";
+        assert!(!success && stderr.contains(expected), "{stderr}");
 
         let update = "service update -d --no-resolve-image --secret-rm db --secret-rm key \
                       --secret-add source=key,target=k --config-rm site web";

@@ -204,7 +204,7 @@ impl Control for FakeControl {
             self.apply(concurrent);
         }
         let reply = self.try_apply(op, origin);
-        if self.faults.answers_lost.load(Ordering::Relaxed) {
+        if self.faults.responses_lost.load(Ordering::Relaxed) {
             Err(lost())
         } else {
             Ok(reply)
@@ -263,7 +263,7 @@ impl Control for FakeControl {
                 "this is the last manager: leaving ends the cluster; use --force".to_owned(),
             )),
             _ => {
-                self.set_standing(LocalNodeState::Inactive);
+                self.set_local_node_state(LocalNodeState::Inactive);
                 Ok(())
             }
         }

@@ -36,7 +36,7 @@ pub(crate) struct Faults {
     /// Proposals report an unknown outcome and are not applied.
     pub(crate) unknown: AtomicBool,
     /// Proposals report an unknown outcome but are applied.
-    pub(crate) answers_lost: AtomicBool,
+    pub(crate) responses_lost: AtomicBool,
     pub(crate) panics: AtomicBool,
     /// The local state of a follower that lags behind.
     pub(crate) stale_state: Mutex<Option<Arc<State>>>,
@@ -123,7 +123,7 @@ impl FakeControl {
     pub(crate) fn take_over(&self, other: &Self) {
         *lock(&self.state) = State::clone(&other.state());
         self.publisher.send_replace(other.state());
-        self.set_standing(lock(&other.standing).clone());
+        self.set_local_node_state(lock(&other.standing).clone());
         self.set_consensus(lock(&other.consensus).clone());
     }
 
@@ -136,7 +136,7 @@ impl FakeControl {
         };
     }
 
-    pub(crate) fn set_standing(&self, node_state: LocalNodeState) {
+    pub(crate) fn set_local_node_state(&self, node_state: LocalNodeState) {
         *lock(&self.standing) = node_state;
     }
 
@@ -323,7 +323,7 @@ impl FakeControl {
             first_raft_id: 1,
         })));
         self.node_state(node, NodeState::Ready);
-        self.set_standing(LocalNodeState::Member {
+        self.set_local_node_state(LocalNodeState::Member {
             node,
             cluster,
             role: Role::Manager,

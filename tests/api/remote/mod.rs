@@ -79,11 +79,11 @@ impl RemoteManager {
 
     /// Creates a client with this role, as an admin would.
     pub(crate) async fn client(&self, role: &str) -> Client {
-        let asked =
+        let client_spec =
             json!({"Name": format!("the-{role}"), "Role": role, "Lifetime": 3_600_000_000_000_i64});
-        let made = self.server.post("/swarmr/v1/clients", &asked).await;
-        let made = made.expect(201).json();
-        let pem = |field: &str| made[field].as_str().unwrap().to_owned();
+        let created = self.server.post("/swarmr/v1/clients", &client_spec).await;
+        let created = created.expect(201).json();
+        let pem = |field: &str| created[field].as_str().unwrap().to_owned();
         self.with(&pem("Ca"), &pem("Certificate"), &pem("Key"))
     }
 
@@ -98,8 +98,8 @@ impl RemoteManager {
 
     /// Creates a service with one task on this node, and returns its container's ID.
     async fn service(&self, spec: &Value) -> String {
-        let made = self.server.post("/services/create", spec).await.expect(201);
-        let id = made.json()["ID"].as_str().unwrap().parse().unwrap();
+        let created = self.server.post("/services/create", spec).await.expect(201);
+        let id = created.json()["ID"].as_str().unwrap().parse().unwrap();
         let node = self.recorded.node;
         let control = &self.server.control;
         let task = control.run_task(id, Slot::Replica(1), node, TaskState::Running);
@@ -117,8 +117,8 @@ fn container(task: TaskId) -> String {
 }
 
 /// Returns the status and message of an error response, or status 0 on success.
-fn refused<T>(answer: Result<T, ClientError>) -> (u16, String) {
-    match answer {
+fn refused<T>(response: Result<T, ClientError>) -> (u16, String) {
+    match response {
         Ok(_) => (0, String::new()),
         Err(ClientError::Refused {
             status, message, ..
@@ -135,7 +135,7 @@ async fn removed_client_is_locked_out_at_once() {
     let mut events = client.stream("/events").await.unwrap();
     let removed = remote
         .server
-        .ask("DELETE", "/swarmr/v1/clients/the-viewer", "");
+        .http_request("DELETE", "/swarmr/v1/clients/the-viewer", "");
     removed.await.expect(204);
     // Open streams are closed, and new requests are rejected.
     let end = async { while let Ok(Some(_)) = events.next().await {} };
@@ -158,14 +158,14 @@ async fn unknown_clients_are_rejected() {
         .write_all(b"GET /_ping HTTP/1.1\r\nHost: a\r\n\r\n")
         .await
         .unwrap();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // The connection is reset or closed, with at most a TLS alert.
     drop(
-        timeout(WAIT_LIMIT, plain.read_to_end(&mut answer))
+        timeout(WAIT_LIMIT, plain.read_to_end(&mut response))
             .await
             .unwrap(),
     );
-    assert!(!answer.starts_with(b"HTTP"), "{answer:?}");
+    assert!(!response.starts_with(b"HTTP"), "{response:?}");
 
     let foreign = Ca::create(&cluster, now).unwrap();
     let foreign = foreign

@@ -11,11 +11,11 @@ use swarmr_state::objects::volume::{NODE_VOLUMES_MAX, NodeVolume};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::roles::{OK, ask};
+use super::roles::{OK, http_request};
 use super::{RemoteManager, container};
 use crate::api::fake_engine::FakeEngine;
 
-const THERE: NodeId = NodeId::from_bits(77);
+const REMOTE_NODE: NodeId = NodeId::from_bits(77);
 
 /// Two nodes, and the namespaces `team`, `lab` and `other`.
 struct Cluster {
@@ -29,11 +29,11 @@ impl Cluster {
         let there = FakeEngine::start().await;
         let control = &here.server.control;
         control.raise_level();
-        control.add_worker(THERE, "eco2");
+        control.add_worker(REMOTE_NODE, "eco2");
         let tasks = TaskTracker::new();
         let shutdown = CancellationToken::new();
         let proxy = EngineProxy::new(there.address(), here.recorded.cluster, tasks, shutdown);
-        control.set_proxy(THERE, Some(proxy));
+        control.set_proxy(REMOTE_NODE, Some(proxy));
         for name in ["team", "lab", "other"] {
             let spec = json!({"Name": name});
             let created = here.server.post("/swarmr/v1/namespaces/create", &spec);
@@ -43,11 +43,15 @@ impl Cluster {
     }
 
     async fn client(&self) -> Client {
-        let asked = json!({"Name": "alice", "Role": "operator", "Lifetime": 3_600_000_000_000_i64,
+        let request_log = json!({"Name": "alice", "Role": "operator", "Lifetime": 3_600_000_000_000_i64,
             "Namespaces": {"team": "operator", "lab": "viewer"}});
-        let made = self.here.server.post("/swarmr/v1/clients", &asked).await;
-        let made = made.expect(201).json();
-        let pem = |field: &str| made[field].as_str().unwrap().to_owned();
+        let created = self
+            .here
+            .server
+            .post("/swarmr/v1/clients", &request_log)
+            .await;
+        let created = created.expect(201).json();
+        let pem = |field: &str| created[field].as_str().unwrap().to_owned();
         self.here.with(&pem("Ca"), &pem("Certificate"), &pem("Key"))
     }
 
@@ -63,7 +67,7 @@ impl Cluster {
         server.post("/services/create", &spec).await.expect(201);
         let id = server.control.state().find_service(name).unwrap().id;
         let here = (1, self.here.recorded.node, &self.here.engine);
-        [here, (2, THERE, &self.there)].map(|(slot, node, engine)| {
+        [here, (2, REMOTE_NODE, &self.there)].map(|(slot, node, engine)| {
             let slot = Slot::Replica(slot);
             let task = server.control.run_task(id, slot, node, TaskState::Running);
             engine.add_container(&container(task), 1, &self.labels(task));
@@ -102,12 +106,12 @@ async fn only_the_containers_of_own_tasks_exist() {
     assert_eq!(listed(&client).await, visible);
     for id in &visible {
         let path = format!("/containers/{id}/json");
-        assert_eq!(ask(&client, "GET", &path, &exec).await.0, OK);
+        assert_eq!(http_request(&client, "GET", &path, &exec).await.0, OK);
     }
     for (tasks, expected) in [(own, OK), (viewed, 403)] {
         for id in tasks.map(container) {
             let path = format!("/containers/{id}/exec");
-            let (status, message) = ask(&client, "POST", &path, &exec).await;
+            let (status, message) = http_request(&client, "POST", &path, &exec).await;
             assert_eq!(status, expected, "{message}");
         }
     }
@@ -127,20 +131,24 @@ async fn only_the_containers_of_own_tasks_exist() {
         ] {
             let path = format!("/containers/{id}/{action}");
             let expected = (404, format!("No such container: {id}"));
-            assert_eq!(ask(&client, method, &path, &exec).await, expected);
+            assert_eq!(http_request(&client, method, &path, &exec).await, expected);
         }
         let connect = format!("/swarmr/v1/containers/{id}/connect?port=80");
-        assert_eq!(ask(&client, "POST", &connect, &exec).await.0, 404);
+        assert_eq!(http_request(&client, "POST", &connect, &exec).await.0, 404);
         let since = format!("/containers/json?filters={{%22since%22:[%22{id}%22]}}");
-        assert_eq!(ask(&client, "GET", &since, &exec).await.0, 404);
-        let asked = [engine.asked(), cluster.there.asked()].concat();
-        assert!(!asked.iter().any(|it| it.contains(&format!("{id}/exec"))));
+        assert_eq!(http_request(&client, "GET", &since, &exec).await.0, 404);
+        let request_log = [engine.request_log(), cluster.there.request_log()].concat();
+        assert!(
+            !request_log
+                .iter()
+                .any(|it| it.contains(&format!("{id}/exec")))
+        );
     }
-    for id in ["e".to_owned(), format!("e.{THERE}")] {
+    for id in ["e".to_owned(), format!("e.{REMOTE_NODE}")] {
         for (method, action) in [("GET", "json"), ("POST", "start"), ("POST", "resize")] {
             let path = format!("/exec/{id}/{action}");
             let expected = (404, format!("No such exec instance: {id}"));
-            assert_eq!(ask(&client, method, &path, &exec).await, expected);
+            assert_eq!(http_request(&client, method, &path, &exec).await, expected);
         }
     }
 }
@@ -151,9 +159,9 @@ async fn own_execs_are_reached_and_the_rest_of_the_engine_is_not() {
     let id = container(cluster.service("team_web").await[0]);
     let client = cluster.client().await;
     let body = json!({});
-    for exec in ["e".to_owned(), format!("e.{THERE}")] {
+    for exec in ["e".to_owned(), format!("e.{REMOTE_NODE}")] {
         let path = format!("/exec/{exec}/json");
-        assert_eq!(ask(&client, "GET", &path, &body).await.0, OK);
+        assert_eq!(http_request(&client, "GET", &path, &body).await.0, OK);
     }
     for (method, path) in [
         ("GET", format!("/containers/{id}/top?ps_args=-eo%20ppid")),
@@ -164,7 +172,11 @@ async fn own_execs_are_reached_and_the_rest_of_the_engine_is_not() {
         ("GET", "/volumes".to_owned()),
         ("GET", "/system/df".to_owned()),
     ] {
-        assert_eq!(ask(&client, method, &path, &body).await.0, 403, "{path}");
+        assert_eq!(
+            http_request(&client, method, &path, &body).await.0,
+            403,
+            "{path}"
+        );
     }
     let info: Value = client.get("/info").await.unwrap();
     assert_eq!((&info["Name"], &info["ID"]), (&json!("eco1"), &json!("")));
@@ -244,7 +256,7 @@ async fn a_new_namespace_does_not_take_over_unreported_volumes() {
     });
     server
         .control
-        .describe(THERE, |it| it.volumes = Some(reported.collect()));
+        .describe(REMOTE_NODE, |it| it.volumes = Some(reported.collect()));
     let create = async |name: &str| {
         let spec = json!({"Name": name});
         server.post("/swarmr/v1/namespaces/create", &spec).await
@@ -261,7 +273,7 @@ async fn a_new_namespace_does_not_take_over_unreported_volumes() {
         .volumes
         .lock()
         .unwrap()
-        .insert(THERE, vec![volume]);
+        .insert(REMOTE_NODE, vec![volume]);
     let message = create("shop").await.expect(409).json()["message"].to_string();
     assert!(message.contains("shop_data on node eco2"), "{message}");
     create("sho").await.expect(201);

@@ -8,7 +8,7 @@ use swarmr::state::Op;
 use swarmr::state::command::ServiceChange;
 
 use super::RemoteManager;
-use super::roles::{OK, ask};
+use super::roles::{OK, http_request};
 
 const ROLES: [&str; 3] = ["viewer", "operator", "admin"];
 const LOGS: &str = "tcp://logs.example:514";
@@ -142,7 +142,8 @@ async fn operators_act_only_on_services_that_they_could_create() {
                     mismatches.push(format!("{role}, {kind}: {request}: {expected} != {got:?}"));
                 }
             };
-            let created = ask(&client, "POST", "/services/create", &service(role, kind)).await;
+            let created =
+                http_request(&client, "POST", "/services/create", &service(role, kind)).await;
             check("create", created, OK);
             for (number, (method, path, body, status)) in ON_SERVICE.into_iter().enumerate() {
                 let name = format!("{role}-{number}");
@@ -157,7 +158,11 @@ async fn operators_act_only_on_services_that_they_could_create() {
                     "same" => service(&name, kind),
                     other => service(&name, other),
                 };
-                check(&path, ask(&client, method, &path, &body).await, status);
+                check(
+                    &path,
+                    http_request(&client, method, &path, &body).await,
+                    status,
+                );
             }
         }
     }
@@ -213,17 +218,17 @@ async fn denied_requests_never_reach_the_engine() {
     for (rank, role) in ROLES.into_iter().enumerate() {
         let client = cluster.client(role).await;
         for (method, path, body, statuses) in &requests {
-            let before = cluster.engine.asked().len();
-            let (status, message) = ask(&client, method, path, body).await;
+            let before = cluster.engine.request_log().len();
+            let (status, message) = http_request(&client, method, path, body).await;
             assert_eq!(status, statuses[rank], "{role}: {path} {body}: {message}");
-            let asked = cluster.engine.asked().split_off(before);
+            let request_log = cluster.engine.request_log().split_off(before);
             let route = path.split(['?', ':']).next().unwrap();
             let is_it = |line: &String| line.starts_with(method) && line.contains(route);
-            let is_forwarded = asked.iter().any(is_it);
+            let is_forwarded = request_log.iter().any(is_it);
             assert_eq!(
                 is_forwarded,
                 matches!(status, OK | 404),
-                "{role}: {path}: {asked:?}"
+                "{role}: {path}: {request_log:?}"
             );
         }
     }
@@ -238,7 +243,7 @@ async fn operators_name_images_with_encoded_slashes() {
         ("GET", "/distribution/..%2Finfo/json", 400),
         ("DELETE", "/swarmr/v1/images/reg.example%2Fa%3A1", 404),
     ] {
-        let (status, message) = ask(&operator, method, path, &Value::Null).await;
+        let (status, message) = http_request(&operator, method, path, &Value::Null).await;
         assert_eq!(status, expected, "{path}: {message}");
     }
 }
@@ -267,10 +272,11 @@ async fn only_admins_change_what_selects_managers_or_remove_node_local_networks(
             let path = format!("/nodes/{node}/update?version={version}");
             let spec =
                 json!({"Role": "manager", "Availability": "active", "Labels": {label: "never"}});
-            let (status, message) = ask(&client, "POST", &path, &spec).await;
+            let (status, message) = http_request(&client, "POST", &path, &spec).await;
             assert_eq!(status, expected, "{role}: {label}: {message}");
         }
-        let (status, message) = ask(&client, "DELETE", "/networks/lan", &Value::Null).await;
+        let (status, message) =
+            http_request(&client, "DELETE", "/networks/lan", &Value::Null).await;
         assert_eq!(status, reserved, "{role}: {message}");
     }
 }
@@ -287,7 +293,7 @@ async fn a_lagging_manager_authorizes_against_the_current_state() {
         "/swarmr/v1/services/web/stop".to_owned(),
         format!("/containers/{container}/kill"),
     ] {
-        let (status, message) = ask(&operator, "POST", &path, &Value::Null).await;
+        let (status, message) = http_request(&operator, "POST", &path, &Value::Null).await;
         assert_eq!(status, 403, "{path}: {message}");
     }
 }
@@ -301,7 +307,7 @@ async fn an_operation_is_authorized_again_after_a_concurrent_update() {
         cluster.service(&service(kind, "plain")).await;
         *control.faults.concurrent_write.lock().unwrap() = Some(update(&cluster, kind, kind));
         let path = format!("/services/{kind}");
-        let (status, message) = ask(&operator, "DELETE", &path, &Value::Null).await;
+        let (status, message) = http_request(&operator, "DELETE", &path, &Value::Null).await;
         assert_eq!(status, expected, "{kind}: {message}");
         assert_eq!(control.state().find_service(kind).is_ok(), expected == 403);
     }
@@ -319,7 +325,7 @@ async fn an_update_cannot_name_the_version_of_a_later_write() {
         "/services/web/update?version={}",
         control.state().index() + 1
     );
-    let (status, message) = ask(&operator, "POST", &path, &service("web", "plain")).await;
+    let (status, message) = http_request(&operator, "POST", &path, &service("web", "plain")).await;
     assert_eq!(status, 409, "{message}");
 }
 
@@ -335,7 +341,8 @@ async fn without_a_quorum_no_allow_list_applies_to_containers() {
     faults.no_quorum.store(true, Ordering::Relaxed);
     for (container, expected) in containers {
         let path = format!("/containers/{container}/exec");
-        let (status, message) = ask(&operator, "POST", &path, &json!({"Cmd": ["sh"]})).await;
+        let (status, message) =
+            http_request(&operator, "POST", &path, &json!({"Cmd": ["sh"]})).await;
         assert_eq!(status, expected, "{message}");
     }
 }

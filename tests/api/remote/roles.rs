@@ -18,12 +18,17 @@ use super::{HOST, RemoteManager, container, refused};
 use crate::api::fake_engine::FakeEngine;
 use crate::api::harness::WAIT_LIMIT;
 
-const THERE: NodeId = NodeId::from_bits(77);
+const REMOTE_NODE: NodeId = NodeId::from_bits(77);
 
 /// The status that `refused` returns for a success, because the client does not expose 2xx codes.
 pub(super) const OK: u16 = 0;
 
-pub(super) async fn ask(client: &Client, method: &str, path: &str, body: &Value) -> (u16, String) {
+pub(super) async fn http_request(
+    client: &Client,
+    method: &str,
+    path: &str,
+    body: &Value,
+) -> (u16, String) {
     match method {
         "GET" => refused(client.get_bytes(path).await),
         "POST" => refused(client.post_bytes(path, body).await),
@@ -33,7 +38,7 @@ pub(super) async fn ask(client: &Client, method: &str, path: &str, body: &Value)
 }
 
 #[tokio::test]
-async fn each_role_may_do_what_it_is_for() {
+async fn each_role_has_its_intended_permissions() {
     let remote = RemoteManager::start().await;
     remote.server.control.raise_level();
     let service = |name: &str, own: Value| json!({"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": "a"}}, "Swarmr": own});
@@ -239,7 +244,7 @@ async fn each_role_may_do_what_it_is_for() {
     for (rank, role) in ["viewer", "operator", "admin"].into_iter().enumerate() {
         let client = remote.client(role).await;
         for (method, path, body, statuses) in &requests {
-            let (status, message) = ask(&client, method, path, body).await;
+            let (status, message) = http_request(&client, method, path, body).await;
             let expected = statuses[rank];
             let names_roles = message.contains(&format!("the-{role} has the role {role}"))
                 && message.contains("needs the role");
@@ -266,7 +271,7 @@ async fn every_request_requires_the_role_in_the_table() {
                     let nothing = futures::stream::empty();
                     refused(client.send_tar(Method::PUT, &path, nothing).await)
                 }
-                method => ask(&client, method, &path, &Value::Null).await,
+                method => http_request(&client, method, &path, &Value::Null).await,
             };
             assert_eq!(status, 403, "{role}: {method} {path}: {message}");
             let is_said = message.contains(&format!("needs the role {least}"));
@@ -281,9 +286,9 @@ async fn only_admins_prune_the_networks_of_a_nodes_engine() {
     for (role, removes) in [("operator", false), ("admin", true)] {
         let client = remote.client(role).await;
         client.post_empty("/networks/prune").await.unwrap();
-        let asked = remote.engine.asked();
-        let removed = asked.iter().any(|line| line.starts_with("DELETE"));
-        assert_eq!(removed, removes, "{role}: {asked:?}");
+        let request_log = remote.engine.request_log();
+        let removed = request_log.iter().any(|line| line.starts_with("DELETE"));
+        assert_eq!(removed, removes, "{role}: {request_log:?}");
     }
 }
 
@@ -343,7 +348,7 @@ async fn privileged_containers_are_not_reachable_through_other_nodes_or_files() 
     let server = &remote.server;
     let cluster = remote.recorded.cluster;
     let operator = remote.client("operator").await;
-    server.control.add_worker(THERE, "eco2");
+    server.control.add_worker(REMOTE_NODE, "eco2");
     for (name, privileged, status) in [("plain", false, OK), ("root", true, 403)] {
         let config = json!({"Name": format!("{name}-script"), "Data": "YQ=="});
         let config = server.post("/configs/create", &config).await.expect(201);
@@ -357,7 +362,7 @@ async fn privileged_containers_are_not_reachable_through_other_nodes_or_files() 
         let running = TaskState::Running;
         let task = server
             .control
-            .run_task(service, Slot::Replica(1), THERE, running);
+            .run_task(service, Slot::Replica(1), REMOTE_NODE, running);
 
         // Use one engine per case, because the fake engine attributes all execs to its first
         // container.
@@ -367,12 +372,12 @@ async fn privileged_containers_are_not_reachable_through_other_nodes_or_files() 
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
         let proxy = EngineProxy::new(engine.address(), cluster, tasks, stop);
-        server.control.set_proxy(THERE, Some(proxy));
+        server.control.set_proxy(REMOTE_NODE, Some(proxy));
         let exec = format!("/containers/{}/exec", container(task));
         let made = refused(operator.post_bytes(&exec, &json!({"Cmd": ["sh"]})).await);
         assert_eq!(made.0, status, "{name}: {}", made.1);
         // Another user's exec, whose ID a client can read.
-        let resize = format!("/exec/e.{THERE}/resize?h=1&w=1");
+        let resize = format!("/exec/e.{REMOTE_NODE}/resize?h=1&w=1");
         let (resized, output) = refused(operator.post_empty(&resize).await);
         // The fake engine does not implement resizing.
         let expected = if privileged { 403 } else { 404 };

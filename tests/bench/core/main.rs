@@ -18,26 +18,26 @@ static MEMORY: memory::Counting = memory::Counting;
 
 /// `--scale N` divides the sizes by N, for a quick test of the benchmark itself.
 fn main() {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let after = |word: &str| {
-        let place = words.iter().position(|it| it == word)?;
-        words.get(place + 1)
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let after = |arg: &str| {
+        let place = args.iter().position(|it| it == arg)?;
+        args.get(place + 1)
     };
     let only = after("--only");
-    let wanted = |name: &str| only.is_none_or(|only| only == name);
+    let is_selected = |name: &str| only.is_none_or(|only| only == name);
     let scale = after("--scale")
         .and_then(|scale| scale.parse().ok())
         .unwrap_or(1);
-    let mut rows = Rows::new(words.iter().any(|word| word == "--json"));
+    let mut rows = Rows::new(args.iter().any(|arg| arg == "--json"));
     let just_placing = only.is_some_and(|only| only == "place_1m");
-    if wanted("place") || just_placing {
+    if is_selected("place") || just_placing {
         place(scale, just_placing, &mut rows);
     }
-    if wanted("placement") {
+    if is_selected("placement") {
         placement("placement_p99_1k", 1_000, 1, &mut rows);
         placement("placement_p99_100k", 100_000, scale, &mut rows);
     }
-    if wanted("roll") {
+    if is_selected("roll") {
         roll(scale, &mut rows);
     }
 }

@@ -34,8 +34,8 @@ impl Rows {
 
     fn quantile(&mut self, name: &str, mut times: Vec<Duration>, percent: usize) {
         times.sort();
-        let place = (times.len() * percent / 100).min(times.len().saturating_sub(1));
-        if let Some(time) = times.get(place) {
+        let index = (times.len() * percent / 100).min(times.len().saturating_sub(1));
+        if let Some(time) = times.get(index) {
             self.number(name, time.as_secs_f64() * 1e6, "µs");
         }
     }

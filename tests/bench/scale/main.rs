@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use testhosts::{Report, Words, bench, needs_program};
+use testhosts::{ArgParser, Report, bench, require_program};
 
 use self::many_nodes::Workload;
 
@@ -87,7 +87,7 @@ fn compare(rounds: &[Round]) -> Report {
             rows.map(|it| it.value).collect()
         };
         let peer = ("1x", values(|it| &it.small));
-        report.beside(&row.name, row.unit, values(|it| &it.large), peer);
+        report.compare_with(&row.name, row.unit, values(|it| &it.large), peer);
     }
     report
 }
@@ -102,25 +102,25 @@ fn options() -> Result<Option<Options>> {
         agents: vec![100, 1_000],
         swarmr: PathBuf::new(),
     };
-    let mut words = Words::given();
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = ArgParser::from_env();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "--help" => {
                 println!("{USAGE}");
                 return Ok(None);
             }
             "--json" => options.json = true,
-            "--rounds" => options.rounds = words.number(&word)?,
-            "--only" => options.only = Some(words.value(&word)?),
-            "--services" => options.services = words.number(&word)?,
-            "--tasks" => options.tasks = words.number(&word)?,
+            "--rounds" => options.rounds = args.number(&arg)?,
+            "--only" => options.only = Some(args.value(&arg)?),
+            "--services" => options.services = args.number(&arg)?,
+            "--tasks" => options.tasks = args.number(&arg)?,
             "--agents" => {
-                let value = words.value(&word)?;
+                let value = args.value(&arg)?;
                 let sizes: Result<_, _> = value.split(',').map(str::parse).collect();
                 options.agents = sizes.context("--agents takes one or two numbers")?;
             }
-            "--swarmr" => options.swarmr = words.file(&word)?,
-            _ => bail!("unknown option {word}; see --help"),
+            "--swarmr" => options.swarmr = args.file(&arg)?,
+            _ => bail!("unknown option {arg}; see --help"),
         }
     }
     ensure!(
@@ -133,6 +133,6 @@ fn options() -> Result<Option<Options>> {
         "--agents takes one or two positive numbers"
     );
     ensure!(options.rounds > 0, "--rounds takes a positive number");
-    needs_program(&options.swarmr)?;
+    require_program(&options.swarmr)?;
     Ok(Some(options))
 }

@@ -5,13 +5,18 @@ use serde_json::{Value, json};
 use super::super::refusal::{BadRequest, Mistake, command, mistake};
 use super::bad_service;
 
-fn replicas(number: Value, says: &'static [&'static str]) -> BadRequest<'static> {
-    bad_service("/Mode/Replicated", json!({"Replicas": number}), 400, says)
+fn replicas(number: Value, phrases: &'static [&'static str]) -> BadRequest<'static> {
+    bad_service(
+        "/Mode/Replicated",
+        json!({"Replicas": number}),
+        400,
+        phrases,
+    )
 }
 
-fn limit(name: &str, amount: Value, says: &'static [&'static str]) -> BadRequest<'static> {
+fn limit(name: &str, amount: Value, phrases: &'static [&'static str]) -> BadRequest<'static> {
     let pointer = format!("/TaskTemplate/Resources/Limits/{name}");
-    bad_service(&pointer, amount, 400, says)
+    bad_service(&pointer, amount, 400, phrases)
 }
 
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use super::super::look::{agreed, cluster, run};
+use super::super::look::{cluster, replicated_state, run};
 use super::super::refusal::{command, request, verify_all};
 
 #[test]
@@ -18,7 +18,7 @@ fn unusable_backup_is_explained() {
     let key = path("key");
     fs::write(&key, run(node, "backup key")).unwrap();
     run(node, &format!("backup create --key-file {key} {file}"));
-    let before = agreed(node).unwrap();
+    let before = replicated_state(node).unwrap();
 
     let whole = fs::read(&file).unwrap();
     let mut flipped = whole.clone();
@@ -39,27 +39,27 @@ fn unusable_backup_is_explained() {
         ),
         ("nothing", b"", &["not a swarmr backup"]),
     ];
-    verify_all(files.iter().map(|(what, bytes, says)| {
+    verify_all(files.iter().map(|(what, bytes, phrases)| {
         let bad = path("bad");
         fs::write(&bad, bytes)?;
         let words = format!("backup verify --key-file {key} {bad}");
-        let judged = command(&words, 1, says).verify(node);
-        judged.map_err(|error| error.context(*what))
+        let result = command(&words, 1, phrases).verify(node);
+        result.map_err(|error| error.context(*what))
     }))
     .unwrap();
     let no_key = format!("backup verify --key-file {file}.txt {file}");
     fs::write(format!("{file}.txt"), "let me in").unwrap();
-    let says = ["key file", "backup.txt", "SWMBAK-1-", "43 characters"];
-    command(&no_key, 2, &says).verify(node).unwrap();
+    let phrases = ["key file", "backup.txt", "SWMBAK-1-", "43 characters"];
+    command(&no_key, 2, &phrases).verify(node).unwrap();
     let check = "/swarmr/v1/backup/check";
-    let says = ["x-swarmr-backup-key", "SWMBAK-1-"];
-    let without = request("POST", check, json!("SWARMR BACKUP"), 400, &says);
+    let phrases = ["x-swarmr-backup-key", "SWMBAK-1-"];
+    let without = request("POST", check, json!("SWARMR BACKUP"), 400, &phrases);
     without.verify(node).unwrap();
-    assert_eq!(agreed(node).unwrap(), before);
+    assert_eq!(replicated_state(node).unwrap(), before);
 }
 
 #[test]
-fn a_backup_that_does_not_fit_leaves_no_half_of_a_file() {
+fn backup_that_does_not_fit_leaves_no_partial_file() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     let folder = tempfile::tempdir().unwrap();

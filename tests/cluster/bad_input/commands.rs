@@ -2,16 +2,16 @@
 
 use std::fs;
 
-use super::super::look::{agreed, cluster};
+use super::super::look::{cluster, replicated_state};
 use super::super::refusal::{BadCommand, command, verify_all};
-use super::furnish;
+use super::create_fixtures;
 
 #[test]
 fn invalid_service_commands_are_explained() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
-    furnish(node);
-    let before = agreed(node).unwrap();
+    create_fixtures(node);
+    let before = replicated_state(node).unwrap();
     let table: &[BadCommand] = &[
         // Names.
         command("service create --name -bad web:1", 1, &["-bad"]),
@@ -200,14 +200,14 @@ fn invalid_service_commands_are_explained() {
         command("service ls --colour", 2, &["--colour"]),
     ];
     verify_all(table.iter().map(|bad| bad.verify(node))).unwrap();
-    assert_eq!(agreed(node).unwrap(), before);
+    assert_eq!(replicated_state(node).unwrap(), before);
 }
 
 #[test]
 fn other_invalid_commands_are_explained() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
-    furnish(node);
+    create_fixtures(node);
     let folder = node.state_dir();
     let file = |name: &str, content: &[u8]| {
         let path = folder.parent().unwrap().join(name);
@@ -217,7 +217,7 @@ fn other_invalid_commands_are_explained() {
     let good = file("good", b"x");
     let empty = file("empty", b"");
     let big = file("big", &vec![b'x'; 1_024_001]);
-    let before = agreed(node).unwrap();
+    let before = replicated_state(node).unwrap();
     let table: &[BadCommand] = &[
         command("node inspect nobody", 3, &["nobody", "not found"]),
         command("node ps nobody", 3, &["nobody", "not found"]),
@@ -237,27 +237,27 @@ fn other_invalid_commands_are_explained() {
         BadCommand {
             words: vec!["config", "create", "bad/name", &good],
             code: 1,
-            says: &["bad/name", "name"],
+            phrases: &["bad/name", "name"],
         },
         BadCommand {
             words: vec!["config", "create", "settings", &good],
             code: 4,
-            says: &["settings", "already exists"],
+            phrases: &["settings", "already exists"],
         },
         BadCommand {
             words: vec!["config", "create", "none", &empty],
             code: 1,
-            says: &["0 bytes", "larger than 0"],
+            phrases: &["0 bytes", "larger than 0"],
         },
         BadCommand {
             words: vec!["config", "create", "huge", &big],
             code: 1,
-            says: &["1024001", "1024000"],
+            phrases: &["1024001", "1024000"],
         },
         BadCommand {
             words: vec!["secret", "create", "huge", &big],
             code: 1,
-            says: &["1024001", "less than 512000"],
+            phrases: &["1024001", "less than 512000"],
         },
         command("config create absent /no/such/file", 1, &["/no/such/file"]),
         command("config create nothing", 2, &["FILE"]),
@@ -297,5 +297,5 @@ fn other_invalid_commands_are_explained() {
         command("no-such-command", 2, &["no-such-command"]),
     ];
     verify_all(table.iter().map(|bad| bad.verify(node))).unwrap();
-    assert_eq!(agreed(node).unwrap(), before);
+    assert_eq!(replicated_state(node).unwrap(), before);
 }

@@ -8,7 +8,7 @@ use std::os::unix::net::UnixStream;
 use anyhow::{Result, ensure};
 use testhosts::LocalNode;
 
-use super::super::look::{BOUNDED, agreed, cluster, config, config_names};
+use super::super::look::{RESPONSE_TIMEOUT, cluster, config, config_names, replicated_state};
 use super::super::refusal::verify_all;
 
 /// Builds a request that creates a config with this body.
@@ -23,23 +23,23 @@ fn create(body: &[u8]) -> Vec<u8> {
     [&head[..], body].concat()
 }
 
-fn answer(node: &LocalNode, asked: &[u8]) -> Result<String> {
+fn send_raw(node: &LocalNode, asked: &[u8]) -> Result<String> {
     let mut stream = UnixStream::connect(node.socket())?;
-    stream.set_read_timeout(Some(BOUNDED))?;
-    stream.set_write_timeout(Some(BOUNDED))?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+    stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
     // The server may refuse a request without reading all of it.
     let _ = stream.write_all(asked);
     let _ = stream.shutdown(Shutdown::Write);
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 #[test]
-fn requests_that_no_proper_client_sends_are_answered() {
+fn malformed_http_requests_get_a_response() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
-    let before = agreed(node).unwrap();
+    let before = replicated_state(node).unwrap();
     let with_header = |bytes: usize| {
         let long = "x".repeat(bytes);
         format!("GET /info HTTP/1.1\r\nHost: docker\r\nX-Long: {long}\r\n\r\n").into_bytes()
@@ -64,17 +64,20 @@ fn requests_that_no_proper_client_sends_are_answered() {
             "duplicate key",
         ),
     ];
-    verify_all(table.iter().map(|(what, asked, status, says)| {
-        let output = answer(node, asked)?;
+    verify_all(table.iter().map(|(what, asked, status, phrases)| {
+        let output = send_raw(node, asked)?;
         let has_status = output.starts_with(&format!("HTTP/1.1 {status} "));
-        ensure!(has_status && output.contains(says), "{what}: {output:.300}");
+        ensure!(
+            has_status && output.contains(phrases),
+            "{what}: {output:.300}"
+        );
         Ok(())
     }))
     .unwrap();
-    assert_eq!(agreed(node).unwrap(), before);
+    assert_eq!(replicated_state(node).unwrap(), before);
 
     let good = create(config("heard", "x").to_string().as_bytes());
-    let output = answer(node, &good).unwrap();
+    let output = send_raw(node, &good).unwrap();
     assert!(output.starts_with("HTTP/1.1 201 "), "{output}");
     assert!(config_names(node).unwrap().contains("heard"));
 }
@@ -94,7 +97,7 @@ fn client_rejected_on_headers_may_send_the_body_and_retry() -> Result<()> {
         let length = body.len();
         let asked =
             format!("{head}\r\nHost: docker\r\nContent-Length: {length}\r\n\r\n{body}{next}");
-        let output = answer(&local[0], asked.as_bytes())?;
+        let output = send_raw(&local[0], asked.as_bytes())?;
         let has_both = output.starts_with("HTTP/1.1 400 ") && output.contains("HTTP/1.1 200 ");
         ensure!(has_both, "{head}: {output}");
         Ok(())
@@ -111,7 +114,7 @@ fn rejection_with_an_unread_body_announces_connection_close() -> Result<()> {
     ];
     verify_all(bodies.iter().map(|body| {
         let mut stream = UnixStream::connect(local[0].socket())?;
-        stream.set_read_timeout(Some(BOUNDED))?;
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         let head = "POST /v1.1/configs/create HTTP/1.1\r\nHost: docker";
         write!(stream, "{head}\r\n{body}\r\n\r\n")?;
         let output = std::io::read_to_string(stream)?;

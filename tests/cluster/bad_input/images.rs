@@ -5,7 +5,7 @@ use serde_json::json;
 use testhosts::eventually;
 
 use super::super::look::{
-    BOUNDED, SOON, brief, cluster, converged, image, run, running, tasks, text,
+    RESPONSE_TIMEOUT, WAIT_LIMIT, brief, cluster, converged, image, run, running, tasks, text,
 };
 use super::super::refusal::{Mistake, command_of, mistake};
 use super::bad_service;
@@ -14,9 +14,13 @@ const IMAGE: &str = "/TaskTemplate/ContainerSpec/Image";
 const LONG_TAG: &str = "web:ttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttt";
 
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {
-    let image = |what, image: &'static str, says: &'static [&'static str]| {
-        let command = command_of(&["service", "create", image], 1, says);
-        mistake(what, command, bad_service(IMAGE, json!(image), 400, says))
+    let image = |what, image: &'static str, phrases: &'static [&'static str]| {
+        let command = command_of(&["service", "create", image], 1, phrases);
+        mistake(
+            what,
+            command,
+            bad_service(IMAGE, json!(image), 400, phrases),
+        )
     };
     vec![
         image("no image", "", &["Image", "must be provided"]),
@@ -40,15 +44,19 @@ fn unavailable_image_gives_advice_and_the_old_one_keeps_serving() -> Result<()> 
         node,
         "service update -d --image reg.example/private-hunter2:1 web",
     );
-    let api = node.api().within(BOUNDED);
-    eventually("the rejection is reported", SOON, || {
+    let api = node.api().within(RESPONSE_TIMEOUT);
+    eventually("the rejection is reported", WAIT_LIMIT, || {
         let all = tasks(&api, "web")?;
-        let told = all.iter().any(|task| {
+        let is_reported = all.iter().any(|task| {
             let why = text(task, "/Status/Err");
             why.contains("registry reg.example: ")
                 && why.contains("swarmr registry login reg.example")
         });
-        ensure!(told, "{:?}", all.iter().map(brief).collect::<Vec<_>>());
+        ensure!(
+            is_reported,
+            "{:?}",
+            all.iter().map(brief).collect::<Vec<_>>()
+        );
         Ok(())
     })?;
     let serving = running(&api, "web")?;

@@ -8,7 +8,7 @@ use std::path::Path;
 const LIST: &str = include_str!("list.txt");
 
 #[test]
-fn every_bad_input_is_tried_somewhere() {
+fn every_listed_bad_input_has_a_test() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut numbers = 0;
     for line in LIST.lines() {

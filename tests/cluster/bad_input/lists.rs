@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use super::super::look::{agreed, cluster};
+use super::super::look::{cluster, replicated_state};
 use super::super::refusal::{
     BadRequest, Mistake, command, command_of, mistake, request, verify_all,
 };
-use super::{bad_service, furnish};
+use super::{bad_service, create_fixtures};
 use crate::api::harness::encoded;
 
 /// Commands that list something, `--filter` taken.
@@ -58,15 +58,19 @@ const TABLES: [&str; 15] = [
     "audit",
 ];
 
-fn constraint(text: &str, says: &'static [&'static str]) -> BadRequest<'static> {
+fn constraint(text: &str, phrases: &'static [&'static str]) -> BadRequest<'static> {
     let pointer = "/TaskTemplate/Placement/Constraints";
-    bad_service(pointer, json!([text]), 400, says)
+    bad_service(pointer, json!([text]), 400, phrases)
 }
 
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {
-    let wrong = |what, text: &'static str, says: &'static [&'static str]| {
+    let wrong = |what, text: &'static str, phrases: &'static [&'static str]| {
         let words = ["service", "create", "--constraint", text, "web:1"];
-        mistake(what, command_of(&words, 1, says), constraint(text, says))
+        mistake(
+            what,
+            command_of(&words, 1, phrases),
+            constraint(text, phrases),
+        )
     };
     vec![
         wrong(
@@ -100,8 +104,8 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
 fn every_list_names_its_filters_and_fields() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
-    furnish(node);
-    let before = agreed(node).unwrap();
+    create_fixtures(node);
+    let before = replicated_state(node).unwrap();
     let filters = encoded(r#"{"nonsense":["x"]}"#);
     let by_command = FILTERED.iter().map(|list| {
         let words = format!("{list} --filter nonsense=x");
@@ -123,5 +127,5 @@ fn every_list_names_its_filters_and_fields() {
         command(&words, 2, &[".Nothing", "expected one of ."]).verify(node)
     });
     verify_all(by_command.chain(by_request).chain(by_template)).unwrap();
-    assert_eq!(agreed(node).unwrap(), before);
+    assert_eq!(replicated_state(node).unwrap(), before);
 }

@@ -22,11 +22,11 @@ mod users;
 use serde_json::{Value, json};
 use testhosts::LocalNode;
 
-use super::look::{agreed, cluster, converged, create_config, run, text};
+use super::look::{cluster, converged, create_config, replicated_state, run, text};
 use super::refusal::{BadRequest, command, request, verify_all};
 
 /// Objects for the tables to clash with.
-fn furnish(node: &LocalNode) {
+fn create_fixtures(node: &LocalNode) {
     run(
         node,
         "network create -d overlay --opt encrypted=false --subnet 10.77.0.0/24 app",
@@ -44,8 +44,8 @@ fn furnish(node: &LocalNode) {
 fn cli_and_api_report_the_same_error() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
-    furnish(node);
-    let before = agreed(node).unwrap();
+    create_fixtures(node);
+    let before = replicated_state(node).unwrap();
     let all = [
         names::mistakes(),
         amounts::mistakes(),
@@ -62,7 +62,7 @@ fn cli_and_api_report_the_same_error() {
     ];
     let all = all.concat();
     verify_all(all.iter().map(|mistake| mistake.verify(node))).unwrap();
-    assert_eq!(agreed(node).unwrap(), before);
+    assert_eq!(replicated_state(node).unwrap(), before);
 }
 
 #[test]
@@ -80,13 +80,13 @@ fn unusual_but_valid_input_is_accepted() {
     );
     converged(node, "Not_Wrong", 1).unwrap();
     let api = node.api();
-    let made = api.get("/services/Not_Wrong").unwrap();
-    let limit = made.pointer("/Spec/TaskTemplate/Resources/Limits/MemoryBytes");
+    let created = api.get("/services/Not_Wrong").unwrap();
+    let limit = created.pointer("/Spec/TaskTemplate/Resources/Limits/MemoryBytes");
     assert_eq!(limit, Some(&json!(10_u64 << 30)));
-    assert_eq!(text(&made, "/Endpoint/Ports/0/Protocol"), "tcp");
+    assert_eq!(text(&created, "/Endpoint/Ports/0/Protocol"), "tcp");
     let port = json!([{"TargetPort": 80, "PublishedPort": 18091, "Protocol": "TCP"}]);
-    let made = api.post("/services/create", &service("/EndpointSpec/Ports", port));
-    made.unwrap();
+    let created = api.post("/services/create", &service("/EndpointSpec/Ports", port));
+    created.unwrap();
     // What would take a reader of patterns for ever is compared as it is.
     let listed = run(node, "service ls -q --filter name=^(a+)+$");
     assert_eq!(listed, "");
@@ -160,14 +160,14 @@ fn bad_service<'a>(
     pointer: &str,
     value: Value,
     status: u16,
-    says: &'a [&'a str],
+    phrases: &'a [&'a str],
 ) -> BadRequest<'a> {
     request(
         "POST",
         "/services/create",
         service(pointer, value),
         status,
-        says,
+        phrases,
     )
 }
 

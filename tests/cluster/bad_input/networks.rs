@@ -6,10 +6,10 @@ use super::super::refusal::{BadRequest, Mistake, command, mistake, request};
 
 const MTU: &str = "com.docker.network.driver.mtu";
 
-fn network(field: &str, value: Value, says: &'static [&'static str]) -> BadRequest<'static> {
+fn network(field: &str, value: Value, phrases: &'static [&'static str]) -> BadRequest<'static> {
     let mut body = json!({"Name": "odd", "Driver": "overlay"});
     body[field] = value;
-    request("POST", "/networks/create", body, 400, says)
+    request("POST", "/networks/create", body, 400, phrases)
 }
 
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {

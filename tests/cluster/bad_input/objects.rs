@@ -11,8 +11,8 @@ fn creations(kind: &str, cases: Vec<Case>) -> Vec<Mistake<'static>> {
     let path = format!("/swarmr/v1/{kind}/create");
     let cases = cases.into_iter();
     cases
-        .map(|(what, body, status, says)| {
-            mistake(what, None, request("POST", &path, body, status, says))
+        .map(|(what, body, status, phrases)| {
+            mistake(what, None, request("POST", &path, body, status, phrases))
         })
         .collect()
 }
@@ -134,8 +134,12 @@ fn pods() -> Vec<Mistake<'static>> {
             &["LivenessProbe.Peroid"],
         ),
     ];
-    let refused = cases.map(|(what, extension, status, says)| {
-        mistake(what, None, bad_service("/Swarmr", extension, status, says))
+    let refused = cases.map(|(what, extension, status, phrases)| {
+        mistake(
+            what,
+            None,
+            bad_service("/Swarmr", extension, status, phrases),
+        )
     });
     refused.into()
 }

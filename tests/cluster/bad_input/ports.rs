@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use super::super::refusal::{BadRequest, Mistake, command, mistake};
 use super::bad_service;
 
-fn publish(port: Value, says: &'static [&'static str]) -> BadRequest<'static> {
-    bad_service("/EndpointSpec/Ports", json!([port]), 400, says)
+fn publish(port: Value, phrases: &'static [&'static str]) -> BadRequest<'static> {
+    bad_service("/EndpointSpec/Ports", json!([port]), 400, phrases)
 }
 
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {

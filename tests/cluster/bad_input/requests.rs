@@ -2,16 +2,16 @@
 
 use serde_json::{Value, json};
 
-use super::super::look::{agreed, cluster, config, text};
+use super::super::look::{cluster, config, replicated_state, text};
 use super::super::refusal::{request, verify_all};
-use super::{bad_service, furnish};
+use super::{bad_service, create_fixtures};
 
 #[test]
 fn invalid_requests_are_explained() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
-    furnish(node);
-    let before = agreed(node).unwrap();
+    create_fixtures(node);
+    let before = replicated_state(node).unwrap();
     let web = node.api().get("/services/web").unwrap();
     let web_id = text(&web, "/ID");
     let spec = web["Spec"].clone();
@@ -326,5 +326,5 @@ fn invalid_requests_are_explained() {
         request("GET", "/secrets/none", json!(null), 404, &["none"]),
     ];
     verify_all(table.iter().map(|bad| bad.verify(node))).unwrap();
-    assert_eq!(agreed(node).unwrap(), before);
+    assert_eq!(replicated_state(node).unwrap(), before);
 }

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use super::super::refusal::{BadRequest, Mistake, command, mistake, request};
 use super::bad_service;
 
-fn route(route: Value, says: &'static [&'static str]) -> BadRequest<'static> {
-    bad_service("/Swarmr", json!({"Routes": [route]}), 400, says)
+fn route(route: Value, phrases: &'static [&'static str]) -> BadRequest<'static> {
+    bad_service("/Swarmr", json!({"Routes": [route]}), 400, phrases)
 }
 
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use super::super::refusal::{BadRequest, Mistake, command, mistake};
 use super::bad_service;
 
-fn autoscale(settings: Value, says: &'static [&'static str]) -> BadRequest<'static> {
-    bad_service("/Swarmr", json!({ "Autoscale": settings }), 400, says)
+fn autoscale(settings: Value, phrases: &'static [&'static str]) -> BadRequest<'static> {
+    bad_service("/Swarmr", json!({ "Autoscale": settings }), 400, phrases)
 }
 
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {

@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 
 use super::super::refusal::{BadRequest, Mistake, mistake, request};
 
-fn create(field: &str, value: &str, says: &'static [&'static str]) -> BadRequest<'static> {
+fn create(field: &str, value: &str, phrases: &'static [&'static str]) -> BadRequest<'static> {
     let mut user = json!({"Name": "alice", "Role": "viewer", "Password": "correct horse"});
     user[field] = value.into();
-    request("POST", "/swarmr/v1/users/create", user, 400, says)
+    request("POST", "/swarmr/v1/users/create", user, 400, phrases)
 }
 
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {

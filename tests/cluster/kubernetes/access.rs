@@ -6,7 +6,7 @@ use testhosts::eventually;
 
 use super::client::Client;
 use super::{CONFIG_MAPS, Cluster, DEPLOYMENTS, NAMESPACES, PODS, config_map, deployment, named};
-use crate::cluster::look::{SOON, run, text};
+use crate::cluster::look::{WAIT_LIMIT, run, text};
 
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -43,7 +43,7 @@ fn may(client: &Client, verb: &str, resource: &str) -> Value {
 }
 
 #[test]
-fn people_have_the_rights_of_their_roles() {
+fn users_have_the_permissions_of_their_roles() {
     let cluster = Cluster::start(1);
     cluster.create(NAMESPACES, &named("team"));
     let viewer = cluster.client("vera", "--role viewer");
@@ -95,7 +95,7 @@ fn people_have_the_rights_of_their_roles() {
         [true, false]
     );
 
-    eventually("the audit log has writes and denials", SOON, || {
+    eventually("the audit log has writes and denials", WAIT_LIMIT, || {
         let log = run(cluster.node(), "audit");
         let has = |by, what| log.lines().any(|it| it.contains(by) && it.contains(what));
         ensure!(has("otto", "configmaps") && has("vera", SECRETS), "{log}");
@@ -194,7 +194,7 @@ fn a_token_ends_with_its_namespace_and_with_the_default_account() {
 }
 
 #[test]
-fn a_token_and_those_made_with_it_end_with_the_requesting_client() {
+fn token_and_derived_tokens_are_revoked_with_the_requesting_client() {
     let cluster = Cluster::start(1);
     cluster.create(ACCOUNTS, &named("app"));
     cluster.create(
@@ -242,7 +242,7 @@ fn an_emergency_rotation_ends_all_tokens() {
 }
 
 #[test]
-fn nobody_gains_rights_through_a_binding_a_token_or_a_pod() {
+fn bindings_tokens_and_pods_allow_no_privilege_escalation() {
     let cluster = Cluster::start(1);
     let operator = cluster.client("otto", "--role operator");
     let everywhere = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";

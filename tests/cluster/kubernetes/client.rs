@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::Value;
 
-use crate::cluster::look::{SOON, text};
+use crate::cluster::look::{WAIT_LIMIT, text};
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const MERGE: &str = "application/merge-patch+json";
@@ -104,7 +104,7 @@ impl Client {
     /// Sends a request, and reads the head of its response.
     pub(super) fn open(&self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Stream> {
         let tcp = TcpStream::connect(self.address)?;
-        tcp.set_read_timeout(Some(SOON))?;
+        tcp.set_read_timeout(Some(WAIT_LIMIT))?;
         tcp.set_nodelay(true)?;
         let session = ClientConnection::new(self.tls.clone(), self.server_name.clone())?;
         let mut tls = StreamOwned::new(session, tcp);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{CONFIG_MAPS, Cluster, NAMESPACES, config_map, deployment, named, names};
-use crate::cluster::look::{engines_hold_now, run};
+use crate::cluster::look::{check_engine_containers, run};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
@@ -144,7 +144,7 @@ fn network_policies_outlive_the_pods_of_a_deleted_namespace() {
     cluster.admin.delete(&team).is(200);
     cluster.wait_until_gone(&format!("{team}/configmaps/unused"));
     cluster.wait_until_gone(&format!("{policies}/closed"));
-    engines_hold_now(&[cluster.node().state_dir()], &[]).unwrap();
+    check_engine_containers(&[cluster.node().state_dir()], &[]).unwrap();
     cluster.wait_until_gone(&team);
 }
 

@@ -7,7 +7,7 @@ use serde_json::json;
 use testhosts::eventually;
 
 use super::{CONFIG_MAPS, Cluster, PODS, config_map, names, port_of};
-use crate::cluster::look::{SOON, converged, run, text};
+use crate::cluster::look::{WAIT_LIMIT, converged, run, text};
 
 #[test]
 fn objects_pods_and_tokens_survive_a_restart_and_a_restore() {
@@ -56,7 +56,7 @@ fn turning_the_api_off_ends_watches_and_leaves_workloads_running() {
     let mut watch = admin.watch(CONFIG_MAPS, "labelSelector=none");
     run(node, "swarm update --kubernetes-port 0");
     watch.is_cut();
-    eventually("the port is closed", SOON, || {
+    eventually("the port is closed", WAIT_LIMIT, || {
         ensure!(admin.try_get("/livez").is_err(), "it still answers");
         Ok(())
     })

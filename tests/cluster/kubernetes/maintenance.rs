@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testhosts::eventually;
 
 use super::{CONFIG_MAPS, Cluster, NAMESPACES, PODS, deployment, named, names, port_of};
-use crate::cluster::look::{ClusterBackup, SOON, run};
+use crate::cluster::look::{ClusterBackup, WAIT_LIMIT, run};
 
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const EVENTS: &str = "/api/v1/namespaces/default/events";
@@ -72,7 +72,7 @@ fn a_deleted_claim_outlasts_its_pod_and_is_then_replaced() {
     wait_for_pass(&cluster);
     assert_eq!(admin.get(&path).is(200)["metadata"]["uid"], previous);
     admin.delete(&format!("{PODS}/db-0")).is(200);
-    let replaced = eventually("the claim is replaced", SOON, || {
+    let replaced = eventually("the claim is replaced", WAIT_LIMIT, || {
         let claim = admin.try_get(&path)?;
         ensure!(claim["metadata"]["uid"] != previous, "{claim}");
         Ok(())
@@ -239,12 +239,12 @@ fn a_leader_that_cannot_bind_the_port_still_does_the_maintenance() {
     let mut cluster = Cluster::start(2);
     let port = port_of(cluster.node());
     run(cluster.node(), "swarm update --kubernetes-port 0");
-    let _taken = eventually("the leader's port is free", SOON, || {
+    let _taken = eventually("the leader's port is free", WAIT_LIMIT, || {
         Ok(TcpListener::bind(("127.0.0.1", port))?)
     })
     .unwrap();
     cluster.admin = cluster.admin.at(2);
-    eventually("the other port is closed", SOON, || {
+    eventually("the other port is closed", WAIT_LIMIT, || {
         ensure!(cluster.admin.try_get("/livez").is_err(), "it still answers");
         Ok(())
     })

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, eventually};
 
 use self::client::{Client, JSON};
-use super::look::{SOON, daemons, run, settled, text};
+use super::look::{WAIT_LIMIT, daemons, run, settled, text};
 
 const NAMESPACES: &str = "/api/v1/namespaces";
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -54,9 +54,11 @@ impl Cluster {
             "kubeconfig --port {} --client root --output -",
             port_of(first)
         );
-        let config = eventually("the cluster has the format level of the API", SOON, || {
-            first.swarmr(&Vec::from_iter(enable.split(' ')))?.ok()
-        });
+        let config = eventually(
+            "the cluster has the format level of the API",
+            WAIT_LIMIT,
+            || first.swarmr(&Vec::from_iter(enable.split(' ')))?.ok(),
+        );
         let admin = Client::from_kubeconfig(&local.explain(config).unwrap()).unwrap();
         let cluster = Self { local, admin };
         (1..=managers).for_each(|host| cluster.wait_until_ready(host));
@@ -65,7 +67,7 @@ impl Cluster {
 
     fn wait_until_ready(&self, host: u8) {
         let client = self.admin.at(host);
-        let ready = eventually("the API is ready", SOON, || client.try_get("/readyz"));
+        let ready = eventually("the API is ready", WAIT_LIMIT, || client.try_get("/readyz"));
         self.local.explain(ready).unwrap();
     }
 
@@ -87,17 +89,21 @@ impl Cluster {
     /// Waits until the object at `path` has this value at `pointer`, and returns the object.
     #[track_caller]
     fn wait_for(&self, path: &str, pointer: &str, value: &Value) -> Value {
-        let found = eventually(&format!("{path} has {value} at {pointer}"), SOON, || {
-            let object = self.admin.try_get(path)?;
-            ensure!(object.pointer(pointer) == Some(value), "{object}");
-            Ok(object)
-        });
+        let found = eventually(
+            &format!("{path} has {value} at {pointer}"),
+            WAIT_LIMIT,
+            || {
+                let object = self.admin.try_get(path)?;
+                ensure!(object.pointer(pointer) == Some(value), "{object}");
+                Ok(object)
+            },
+        );
         self.local.explain(found).unwrap()
     }
 
     #[track_caller]
     fn wait_until_gone(&self, path: &str) {
-        let gone = eventually(&format!("{path} is gone"), SOON, || {
+        let gone = eventually(&format!("{path} is gone"), WAIT_LIMIT, || {
             let reply = self.admin.send_raw("GET", path, JSON, b"")?;
             ensure!(reply.code == 404, "{reply:?}");
             Ok(())

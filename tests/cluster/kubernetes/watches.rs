@@ -8,7 +8,7 @@ use testhosts::eventually;
 
 use super::client::JSON;
 use super::{CONFIG_MAPS, Cluster, DEPLOYMENTS, PODS, config_map, deployment, named, version};
-use crate::cluster::look::{SOON, leader, text};
+use crate::cluster::look::{WAIT_LIMIT, leader, text};
 
 #[test]
 fn a_watch_from_a_list_sees_every_change_once_and_in_order() {
@@ -99,11 +99,11 @@ fn a_client_that_resumes_within_a_log_entry_gets_the_rest_of_it() {
 #[test]
 fn no_event_is_lost_across_leader_changes() {
     let cluster = Cluster::start(3);
-    let host = |place: usize| cluster.admin.at(u8::try_from(place % 3).unwrap() + 1);
-    let create = |place: usize, name: &str| {
+    let host = |index: usize| cluster.admin.at(u8::try_from(index % 3).unwrap() + 1);
+    let create = |index: usize, name: &str| {
         let body = config_map(name, "").to_string();
-        let created = eventually("a write is accepted", SOON, || {
-            let reply = host(place).send_raw("POST", CONFIG_MAPS, JSON, body.as_bytes())?;
+        let created = eventually("a write is accepted", WAIT_LIMIT, || {
+            let reply = host(index).send_raw("POST", CONFIG_MAPS, JSON, body.as_bytes())?;
             // An attempt with an unknown outcome may have created it.
             ensure!(matches!(reply.code, 201 | 409), "{reply:?}");
             Ok(())
@@ -182,7 +182,7 @@ fn watches_at_their_limit_leave_room_for_other_requests() {
     client.get(PODS).is(200);
     cluster.admin.watch(PODS, "");
     drop(watches);
-    eventually("closed watches are no longer counted", SOON, || {
+    eventually("closed watches are no longer counted", WAIT_LIMIT, || {
         let watch = client.open("GET", &format!("{PODS}?watch=true"), JSON, b"")?;
         ensure!(watch.code == 200, "status {}", watch.code);
         Ok(())

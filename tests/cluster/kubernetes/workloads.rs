@@ -5,7 +5,7 @@ use serde_json::json;
 use testhosts::eventually;
 
 use super::{Cluster, DEPLOYMENTS, PODS, deployment, names};
-use crate::cluster::look::{SOON, converged, run};
+use crate::cluster::look::{WAIT_LIMIT, converged, run};
 
 #[test]
 fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
@@ -116,7 +116,7 @@ fn a_claim_is_created_for_a_stateful_set_and_takes_its_volume_along_once_unused(
     assert!(data.exists());
 
     admin.delete(claim).is(200);
-    eventually("the claim shows what it waits for", SOON, || {
+    eventually("the claim shows what it waits for", WAIT_LIMIT, || {
         let status = cluster.node().swarmr(&["status"])?;
         ensure!(format!("{status:?}").contains("data-db-0"), "{status:?}");
         Ok(())

@@ -5,7 +5,7 @@ use serde_json::json;
 use testhosts::eventually;
 
 use super::{Tenants, network, service};
-use crate::cluster::look::{SOON, config, converged, run, running};
+use crate::cluster::look::{WAIT_LIMIT, config, converged, run, running};
 
 const CREATE: &str = "/services/create";
 
@@ -46,7 +46,7 @@ fn tasks_above_the_quota_wait_until_it_is_raised() -> Result<()> {
     let mut spec = service("team_web");
     spec["Mode"] = json!({"Replicated": {"Replicas": 3}});
     client.post(CREATE, &spec)?;
-    eventually("two tasks run and the third waits", SOON, || {
+    eventually("two tasks run and the third waits", WAIT_LIMIT, || {
         let explained = client.get("/swarmr/v1/services/team_web/explain")?;
         ensure!(explained.to_string().contains("quota"), "{explained}");
         let count = running(&tenants.api(), "team_web")?.len();

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use testhosts::eventually;
 
 use super::Tenants;
-use crate::cluster::look::{SOON, run};
+use crate::cluster::look::{WAIT_LIMIT, run};
 
 #[test]
 fn retained_logs_are_read_only_within_their_namespace() -> Result<()> {
@@ -19,7 +19,7 @@ fn retained_logs_are_read_only_within_their_namespace() -> Result<()> {
     );
     run(node, "service rm team_web");
     let path = "/swarmr/v1/logs?stdout=1&service=team_web";
-    eventually("the namespace's client reads the log", SOON, || {
+    eventually("the namespace's client reads the log", WAIT_LIMIT, || {
         let text = team.send("GET", path, &Value::Null)?.text();
         ensure!(text.contains("output of chatty:1"), "{text}");
         Ok(())

@@ -9,7 +9,7 @@ use testhosts::eventually;
 use testhosts::http::Reply;
 
 use super::{Client, MARKER, SECRET_VALUE, Tenants, network, policy, selector, service};
-use crate::cluster::look::{SOON, config, id, list, text};
+use crate::cluster::look::{WAIT_LIMIT, config, id, list, text};
 
 /// The paths under which no role in a namespace permits anything.
 const CLUSTER_WIDE: [&str; 15] = [
@@ -179,18 +179,20 @@ fn no_request_reveals_or_changes_another_namespace() -> Result<()> {
 
     let viewer = tenants.client("viewer", &json!({"team": "viewer"}))?;
     let operator = tenants.client("operator", &json!({"team": "operator", "lab": "viewer"}))?;
-    eventually("the CA exists", SOON, || viewer.get("/swarmr/v1/routes/ca"))?;
+    eventually("the CA exists", WAIT_LIMIT, || {
+        viewer.get("/swarmr/v1/routes/ca")
+    })?;
     for objects in &foreign {
         for client in [&viewer, &operator] {
             for example in examples().into_iter().filter(|it| names_one(it.1)) {
                 // A response may repeat the name that was sent.
-                let answer = |objects: &Objects| {
+                let response = |objects: &Objects| {
                     let (sent, reply) = objects.send(client, example)?;
                     anyhow::Ok((reply.status, reply.text().replace(&sent, "NAME")))
                 };
                 let request = format!("{example:?} for {}", objects.name);
-                let found = answer(objects)?;
-                let missing = answer(&objects.missing())?;
+                let found = response(objects)?;
+                let missing = response(&objects.missing())?;
                 check(&found.1, &request)?;
                 let fits = found.0 >= 400 && found == missing;
                 ensure!(

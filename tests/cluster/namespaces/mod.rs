@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use testhosts::http::{Api, Connection, Reply};
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{SOON, cluster, config, converged, run, text};
+use super::look::{WAIT_LIMIT, cluster, config, converged, run, text};
 
 /// Every name and value that a client of `team` must not see contains this.
 const MARKER: &str = "zebra";
@@ -54,8 +54,8 @@ impl Tenants {
     fn client(&self, name: &str, namespaces: &Value) -> Result<Client> {
         let asked = json!({"Name": name, "Role": "viewer", "Namespaces": namespaces,
             "Lifetime": 3_600_000_000_000_i64});
-        let made = self.api().post("/swarmr/v1/clients", &asked)?;
-        let pem = |field: &str| text(&made, field).into_bytes();
+        let created = self.api().post("/swarmr/v1/clients", &asked)?;
+        let pem = |field: &str| text(&created, field).into_bytes();
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(&pem("/Ca"))?)?;
         let chain =
@@ -69,7 +69,7 @@ impl Tenants {
             address: self.address,
             tls: Arc::new(tls),
         };
-        eventually("the manager serves clients", SOON, || {
+        eventually("the manager serves clients", WAIT_LIMIT, || {
             client.get("/version")
         })?;
         Ok(client)
@@ -104,7 +104,7 @@ struct Client {
 impl Client {
     fn send(&self, method: &str, path: &str, body: &Value) -> Result<Reply> {
         let tcp = TcpStream::connect(self.address)?;
-        tcp.set_read_timeout(Some(SOON))?;
+        tcp.set_read_timeout(Some(WAIT_LIMIT))?;
         let session = ClientConnection::new(self.tls.clone(), ServerName::from(self.address.ip()))?;
         let stream = StreamOwned::new(session, tcp);
         let mut connection = Connection::new(stream, &self.address.to_string());

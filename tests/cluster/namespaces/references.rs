@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use testhosts::eventually;
 
 use super::{MARKER, Tenants, network, selector, service};
-use crate::cluster::look::{SOON, converged, run, text};
+use crate::cluster::look::{WAIT_LIMIT, converged, run, text};
 
 const CREATE: &str = "/services/create";
 const OUTSIDE: (u16, &str) = (403, "namespace team");
@@ -97,7 +97,7 @@ fn a_service_refers_only_to_its_own_namespace() -> Result<()> {
 }
 
 #[test]
-fn the_hosts_are_out_of_reach() -> Result<()> {
+fn namespaced_services_cannot_access_the_host() -> Result<()> {
     let tenants = Tenants::start()?;
     let client = tenants.client("alice", &json!({"team": "operator"}))?;
     let allowed = json!([{"Type": "bind", "Source": "/mnt/all", "Target": "/h"}]);
@@ -207,7 +207,7 @@ fn a_new_namespace_of_the_same_name_cannot_reach_deleted_volumes() -> Result<()>
     );
     std::fs::write(&row, "precious")?;
     run(node, "-n team service rm db");
-    eventually("the volume is removed", SOON, || {
+    eventually("the volume is removed", WAIT_LIMIT, || {
         node.swarmr(&["volume", "rm", "team_rows"])?.ok()
     })?;
     let list = "/swarmr/v1/deleted-volumes";
@@ -221,7 +221,7 @@ fn a_new_namespace_of_the_same_name_cannot_reach_deleted_volumes() -> Result<()>
     );
 
     run(node, "client rm owner");
-    eventually("the namespace is removed", SOON, || {
+    eventually("the namespace is removed", WAIT_LIMIT, || {
         node.swarmr(&["namespace", "rm", "team"])?.ok()
     })?;
     let refusal = node.swarmr(&["volume", "undelete", "team_rows"])?;

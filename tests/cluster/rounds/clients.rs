@@ -7,13 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use history::{Act, Operation};
+use history::{Action, Operation};
 use serde_json::{Value, json};
 use testhosts::eventually;
 use testhosts::http::{Api, Reply};
 
-use super::site::{MANAGERS, Site};
-use crate::cluster::look::{SOON, config, list, text};
+use super::site::{MANAGERS, TestCluster};
+use crate::cluster::look::{WAIT_LIMIT, config, list, text};
 
 /// A request without a response after this long has hung. A manager that was paused for ten seconds
 /// may need ten more to find that it cannot serve it.
@@ -21,9 +21,9 @@ const HUNG: Duration = Duration::from_secs(30);
 /// Delay between a client's requests, which leaves CPU time for other work.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Every this many writes, a writer creates its own object instead of changing the shared one.
-const MAKES_EACH: u64 = 4;
+const CREATE_EVERY: u64 = 4;
 /// Name prefix of the shared objects.
-const COMMON: &str = "common-";
+const SHARED_PREFIX: &str = "common-";
 
 /// A writer and a reader for each manager, and their observations.
 #[derive(Debug)]
@@ -31,9 +31,9 @@ pub(super) struct Clients {
     begin: Instant,
     managers: Vec<Api>,
     /// Read-locked during every request, so the write lock guarantees that none is in flight.
-    common: RwLock<Common>,
-    own: Mutex<Own>,
-    strike: Mutex<Strike>,
+    common: RwLock<SharedObject>,
+    own: Mutex<CreatedObjects>,
+    last_fault: Mutex<InjectedFault>,
     forgotten: Mutex<Vec<String>>,
     /// A counter that makes every written value unique.
     values: AtomicU64,
@@ -42,7 +42,7 @@ pub(super) struct Clients {
 
 /// A config that all writers change. Its label acts as a register.
 #[derive(Debug)]
-struct Common {
+struct SharedObject {
     id: String,
     name: String,
     history: Mutex<Vec<Operation>>,
@@ -50,31 +50,31 @@ struct Common {
 
 /// Names of the configs that are created once and never changed.
 #[derive(Debug, Default)]
-struct Own {
+struct CreatedObjects {
     tried: BTreeSet<String>,
     acknowledged: BTreeSet<String>,
 }
 
 #[derive(Debug)]
-struct Strike {
+struct InjectedFault {
     at: Instant,
     /// Time from `at` to the end of the first acknowledged write that started after it.
     next_write: Option<Duration>,
 }
 
 impl Clients {
-    pub(super) fn new(site: &Site) -> Result<Self> {
-        let managers = (0..MANAGERS).map(|place| site.api(place).map(|api| api.within(HUNG)));
+    pub(super) fn new(site: &TestCluster) -> Result<Self> {
+        let managers = (0..MANAGERS).map(|index| site.api(index).map(|api| api.within(HUNG)));
         let managers = managers.collect::<Result<Vec<Api>>>()?;
         let begin = Instant::now();
         let values = AtomicU64::new(0);
-        let common = make_common(&managers[0], begin, &values)?;
+        let common = create_shared(&managers[0], begin, &values)?;
         Ok(Self {
             begin,
             managers,
             common: RwLock::new(common),
             own: Mutex::default(),
-            strike: Mutex::new(Strike {
+            last_fault: Mutex::new(InjectedFault {
                 at: begin,
                 next_write: None,
             }),
@@ -91,8 +91,8 @@ impl Clients {
                 return;
             }
             let common = self.common.read().unwrap_or_else(PoisonError::into_inner);
-            if number % MAKES_EACH == 0 {
-                self.make(manager, format!("w{manager}-{number}"));
+            if number % CREATE_EVERY == 0 {
+                self.create_own(manager, format!("w{manager}-{number}"));
             } else {
                 self.change(manager, &common);
             }
@@ -116,8 +116,8 @@ impl Clients {
     }
 
     /// Records that a fault was just injected.
-    pub(super) fn struck(&self) {
-        *lock(&self.strike) = Strike {
+    pub(super) fn record_fault(&self) {
+        *lock(&self.last_fault) = InjectedFault {
             at: Instant::now(),
             next_write: None,
         };
@@ -125,24 +125,24 @@ impl Clients {
 
     /// Waits for the first accepted write since the fault, and returns how long it took.
     pub(super) fn next_write(&self) -> Result<Duration> {
-        eventually("a write is accepted", SOON, || {
-            lock(&self.strike).next_write.context("none")
+        eventually("a write is accepted", WAIT_LIMIT, || {
+            lock(&self.last_fault).next_write.context("none")
         })
     }
 
     /// Pauses the clients and checks their results. They then continue with a new shared object.
-    pub(super) fn verify(&self, site: &Site) -> Result<()> {
+    pub(super) fn verify(&self, site: &TestCluster) -> Result<()> {
         let mut common = self.common.write().unwrap_or_else(PoisonError::into_inner);
         let forgotten = std::mem::take(&mut *lock(&self.forgotten));
         ensure!(forgotten.is_empty(), "no answer: {forgotten:?}");
-        site.agrees()?;
+        site.wait_for_same_state()?;
         for manager in 0..MANAGERS {
             let seen = self.look(manager, &common);
             seen.with_context(|| format!("manager {manager} does not show {}", common.name))?;
             self.verify_own(&list(&self.managers[manager], "/configs")?)?;
         }
         history::check(&lock(&common.history)).context(common.name.clone())?;
-        *common = make_common(&self.managers[0], self.begin, &self.values)?;
+        *common = create_shared(&self.managers[0], self.begin, &self.values)?;
         Ok(())
     }
 
@@ -153,7 +153,7 @@ impl Clients {
         let mut names = BTreeSet::new();
         for spec in found.iter().map(|config| &config["Spec"]) {
             let name = text(spec, "/Name");
-            if name.starts_with(COMMON) {
+            if name.starts_with(SHARED_PREFIX) {
                 continue;
             }
             ensure!(own.tried.contains(&name), "no client wrote {name}");
@@ -172,7 +172,7 @@ impl Clients {
     }
 
     /// Creates a config.
-    fn make(&self, manager: usize, name: String) {
+    fn create_own(&self, manager: usize, name: String) {
         lock(&self.own).tried.insert(name.clone());
         let asked = Instant::now();
         let body = config(&name, &name);
@@ -184,7 +184,7 @@ impl Clients {
     }
 
     /// Reads the shared object and updates it with the version that was read.
-    fn change(&self, manager: usize, common: &Common) {
+    fn change(&self, manager: usize, common: &SharedObject) {
         let Some((from, version)) = self.look(manager, common) else {
             return;
         };
@@ -207,7 +207,7 @@ impl Clients {
             client: client(manager),
             began,
             ended: done.map(|_| ended),
-            act: Act::Replace {
+            act: Action::Replace {
                 from,
                 to,
                 done: done == Some(true),
@@ -216,7 +216,7 @@ impl Clients {
     }
 
     /// Reads the shared object's value and version. Returns `None` if the read fails.
-    fn look(&self, manager: usize, common: &Common) -> Option<(u64, u64)> {
+    fn look(&self, manager: usize, common: &SharedObject) -> Option<(u64, u64)> {
         let began = micros(self.begin);
         let path = format!("/configs/{}", common.id);
         let reply = self.ask(manager, "GET", &path, &Value::Null)?;
@@ -230,7 +230,7 @@ impl Clients {
             client: client(manager),
             began,
             ended,
-            act: Act::Read(value),
+            act: Action::Read(value),
         });
         let version = config.pointer("/Version/Index").and_then(Value::as_u64);
         value.zip(version)
@@ -253,28 +253,28 @@ impl Clients {
     }
 
     fn accepted(&self, asked: Instant) {
-        let mut strike = lock(&self.strike);
-        if asked >= strike.at && strike.next_write.is_none() {
-            strike.next_write = Some(strike.at.elapsed());
+        let mut last_fault = lock(&self.last_fault);
+        if asked >= last_fault.at && last_fault.next_write.is_none() {
+            last_fault.next_write = Some(last_fault.at.elapsed());
         }
     }
 }
 
 /// Creates a shared object, whose history starts with that write.
-fn make_common(api: &Api, begin: Instant, values: &AtomicU64) -> Result<Common> {
-    eventually("an object is created", SOON, || {
+fn create_shared(api: &Api, begin: Instant, values: &AtomicU64) -> Result<SharedObject> {
+    eventually("an object is created", WAIT_LIMIT, || {
         let value = values.fetch_add(1, Ordering::Relaxed);
-        let name = format!("{COMMON}{value}");
+        let name = format!("{SHARED_PREFIX}{value}");
         let began = micros(begin);
-        let made = api.post("/configs/create", &register(&name, value))?;
+        let created = api.post("/configs/create", &register(&name, value))?;
         let write = Operation {
             client: 0,
             began,
             ended: Some(micros(begin)),
-            act: Act::Write(value),
+            act: Action::Write(value),
         };
-        Ok(Common {
-            id: text(&made, "/ID"),
+        Ok(SharedObject {
+            id: text(&created, "/ID"),
             name,
             history: Mutex::new(vec![write]),
         })

@@ -6,15 +6,15 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::eventually;
 
-use super::fault::Scene;
+use super::fault::FaultInjector;
 use super::site::{DISK, DISK_SIZE};
 use super::tracer::Tracer;
-use crate::cluster::look::SOON;
+use crate::cluster::look::WAIT_LIMIT;
 
 /// The delay of a slow disk's flushes, in microseconds.
-const LATE: u32 = 200_000;
+const FLUSH_DELAY_MICROS: u32 = 200_000;
 
-impl Scene<'_> {
+impl FaultInjector<'_> {
     /// Fills a manager's disk for a while. Writes may fail meanwhile, but nothing on the disk may
     /// be damaged afterwards.
     pub(super) fn fill_disk(&mut self, victim: usize) -> Result<()> {
@@ -29,7 +29,7 @@ impl Scene<'_> {
              ! head -c 1M /dev/zero >{DISK}/filler"
         );
         host.sh(&fill)?.ok()?;
-        self.clients.struck();
+        self.clients.record_fault();
         self.last();
         let free = format!("mount -o remount,size={DISK_SIZE} {DISK} && rm {DISK}/filler");
         host.sh(&free)?.ok()?;
@@ -39,8 +39,9 @@ impl Scene<'_> {
 
     pub(super) fn slow_disk(&mut self, victim: usize) -> Result<()> {
         let daemon = self.site.daemon(victim)?;
-        let tracer = Tracer::harm_flushes(&daemon, &format!("delay_enter={LATE}"))?;
-        self.clients.struck();
+        let tracer =
+            Tracer::inject_into_flushes(&daemon, &format!("delay_enter={FLUSH_DELAY_MICROS}"))?;
+        self.clients.record_fault();
         self.last();
         drop(tracer);
         Ok(())
@@ -50,13 +51,13 @@ impl Scene<'_> {
     /// from it.
     pub(super) fn fail_flushes(&self, victim: usize) -> Result<()> {
         let daemon = self.site.daemon(victim)?;
-        let tracer = Tracer::harm_flushes(&daemon, "error=EIO")?;
-        eventually("the daemon exits", SOON, || {
+        let tracer = Tracer::inject_into_flushes(&daemon, "error=EIO")?;
+        eventually("the daemon exits", WAIT_LIMIT, || {
             ensure!(!daemon.is_alive(), "it runs");
             Ok(())
         })?;
         drop(tracer);
-        self.clients.struck();
+        self.clients.record_fault();
         self.clients.next_write()?;
         self.site.start(victim)
     }
@@ -78,7 +79,7 @@ impl Scene<'_> {
     /// rejoin. The victim must be the leader: its successor has every acknowledged entry and probes
     /// each member's progress, whereas a leader that knew the old length would not expect a shorter
     /// log.
-    pub(super) fn cut_log_short(&self, victim: usize) -> Result<()> {
+    pub(super) fn truncate_log(&self, victim: usize) -> Result<()> {
         let previous = self.lose(victim)?;
         let log = self.site.log(victim)?;
         let file = OpenOptions::new().write(true).open(&log)?;
@@ -93,7 +94,7 @@ impl Scene<'_> {
     fn lose(&self, victim: usize) -> Result<String> {
         let id = self.site.id(victim)?;
         self.site.kill(victim)?;
-        self.clients.struck();
+        self.clients.record_fault();
         self.clients.next_write()?;
         Ok(id)
     }

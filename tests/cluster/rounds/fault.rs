@@ -7,7 +7,7 @@ use anyhow::Result;
 use nix::sys::signal::Signal;
 
 use super::clients::Clients;
-use super::site::{MANAGERS, Site, WORKERS};
+use super::site::{MANAGERS, TestCluster, WORKERS};
 use crate::cluster::random::Random;
 
 /// The kinds of fault, in the order of the summary table.
@@ -69,8 +69,8 @@ impl Fault {
 
 /// The cluster under test and its clients.
 #[derive(Debug)]
-pub(super) struct Scene<'a> {
-    pub(super) site: &'a Site,
+pub(super) struct FaultInjector<'a> {
+    pub(super) site: &'a TestCluster,
     pub(super) clients: &'a Clients,
     pub(super) random: Random,
     /// Maximum duration of a timed fault, in seconds.
@@ -78,13 +78,13 @@ pub(super) struct Scene<'a> {
 }
 
 /// Matches all incoming packets.
-const DEAF: (&str, &str) = ("input", "iifname eth0");
+const INBOUND: (&str, &str) = ("input", "iifname eth0");
 /// Matches all outgoing packets.
-const MUTE: (&str, &str) = ("output", "oifname eth0");
+const OUTBOUND: (&str, &str) = ("output", "oifname eth0");
 
-impl Scene<'_> {
+impl FaultInjector<'_> {
     /// Injects a fault, checks its expected effect, and repairs it.
-    pub(super) fn suffer(&mut self, fault: Fault) -> Result<()> {
+    pub(super) fn inject_and_repair(&mut self, fault: Fault) -> Result<()> {
         let leader = self.site.leader()?;
         let follower = (leader + 1 + self.random.below(MANAGERS - 1)) % MANAGERS;
         let manager = self.random.below(MANAGERS);
@@ -96,13 +96,13 @@ impl Scene<'_> {
             Fault::ManagersKilled => self.kill(&[0, 1, 2]),
             Fault::LeaderStopped => self.stop(leader),
             Fault::LeaderCutOff => {
-                self.cut(leader, &[DEAF, MUTE])?;
+                self.cut(leader, &[INBOUND, OUTBOUND])?;
                 // The other managers are a majority.
                 self.clients.next_write()?;
                 self.repair(leader)
             }
             Fault::OneWayCut => {
-                let way = [DEAF, MUTE][self.random.below(2)];
+                let way = [INBOUND, OUTBOUND][self.random.below(2)];
                 self.cut(manager, &[way])?;
                 self.last();
                 self.repair(manager)
@@ -119,7 +119,7 @@ impl Scene<'_> {
             Fault::DiskSlow => self.slow_disk(leader),
             Fault::FlushFails => self.fail_flushes(manager),
             Fault::LogDamaged => self.damage_log(manager),
-            Fault::LogCutShort => self.cut_log_short(leader),
+            Fault::LogCutShort => self.truncate_log(leader),
             Fault::ClockBehind => self.set_clock_back(follower),
         }
     }
@@ -128,7 +128,7 @@ impl Scene<'_> {
         for victim in victims {
             self.site.kill(*victim)?;
         }
-        self.clients.struck();
+        self.clients.record_fault();
         if victims.len() == 1 {
             self.clients.next_write()?;
         }
@@ -141,7 +141,7 @@ impl Scene<'_> {
     fn stop(&mut self, victim: usize) -> Result<()> {
         let daemon = self.site.daemon(victim)?;
         daemon.signal(Signal::SIGSTOP);
-        self.clients.struck();
+        self.clients.record_fault();
         self.last();
         daemon.signal(Signal::SIGCONT);
         Ok(())
@@ -157,7 +157,7 @@ impl Scene<'_> {
             );
         }
         self.site.host(victim).run(&["nft", &rules])?.ok()?;
-        self.clients.struck();
+        self.clients.record_fault();
         Ok(())
     }
 
@@ -171,9 +171,11 @@ impl Scene<'_> {
     /// forward.
     fn set_clock_back(&self, victim: usize) -> Result<()> {
         self.site.kill(victim)?;
-        self.clients.struck();
-        self.site.host(victim).start_daemon_alone_at("-50m")?;
-        self.site.rest()?;
+        self.clients.record_fault();
+        self.site
+            .host(victim)
+            .start_fake_daemon_with_clock_offset("-50m")?;
+        self.site.wait_until_stable()?;
         self.site.kill(victim)?;
         self.site.start(victim)
     }

@@ -17,8 +17,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 
 use self::clients::Clients;
-use self::fault::{Fault, Scene};
-use self::site::{MANAGERS, Site};
+use self::fault::{Fault, FaultInjector};
+use self::site::{MANAGERS, TestCluster};
 use super::random::Random;
 
 /// Number of rounds in a normal run; `SWARMR_TEST_FAULTS` overrides it.
@@ -37,9 +37,9 @@ fn no_acknowledged_write_is_lost_under_manager_faults() {
     };
     let (random, seed) = Random::seeded().unwrap();
     println!("{rounds} rounds, SWARMR_TEST_SEED={seed}");
-    let site = Site::new().unwrap();
+    let site = TestCluster::new().unwrap();
     let clients = Clients::new(&site).unwrap();
-    let mut scene = Scene {
+    let mut injector = FaultInjector {
         site: &site,
         clients: &clients,
         random,
@@ -49,7 +49,7 @@ fn no_acknowledged_write_is_lost_under_manager_faults() {
             LONGEST.0
         },
     };
-    let mut deck = Vec::new();
+    let mut remaining = Vec::new();
     let mut outcomes = Outcomes::new();
     let played = thread::scope(|scope| {
         for manager in 0..MANAGERS {
@@ -58,8 +58,8 @@ fn no_acknowledged_write_is_lost_under_manager_faults() {
             scope.spawn(move || clients.read(manager));
         }
         let played = (0..rounds).try_for_each(|round| {
-            let fault = draw(&mut deck, &mut scene.random);
-            let outcome = play(&mut scene, fault)
+            let fault = next_fault(&mut remaining, &mut injector.random);
+            let outcome = run_round(&mut injector, fault)
                 .with_context(|| format!("round {round}, {}, seed {seed}", fault.name()))?;
             outcomes.entry(fault).or_default().push(outcome);
             anyhow::Ok(())
@@ -67,9 +67,9 @@ fn no_acknowledged_write_is_lost_under_manager_faults() {
         clients.stop();
         played
     });
-    show(&outcomes);
+    print_recovery_times(&outcomes);
     played.unwrap();
-    site.is_calm().unwrap();
+    site.check_no_panics().unwrap();
     let never: Vec<Fault> = Fault::ALL
         .into_iter()
         .filter(|fault| !outcomes.contains_key(fault))
@@ -81,26 +81,26 @@ fn no_acknowledged_write_is_lost_under_manager_faults() {
 }
 
 /// Picks the next fault. Every kind occurs once, in random order, before any repeats.
-fn draw(deck: &mut Vec<Fault>, random: &mut Random) -> Fault {
-    if deck.is_empty() {
-        deck.extend(Fault::ALL);
+fn next_fault(remaining: &mut Vec<Fault>, random: &mut Random) -> Fault {
+    if remaining.is_empty() {
+        remaining.extend(Fault::ALL);
     }
-    deck.swap_remove(random.below(deck.len()))
+    remaining.swap_remove(random.below(remaining.len()))
 }
 
 /// Injects one fault and checks that the cluster recovers. Returns the time until a write
 /// succeeded.
-fn play(scene: &mut Scene<'_>, fault: Fault) -> Result<Duration> {
-    scene.suffer(fault)?;
-    let outcome = scene.clients.next_write()?;
-    scene.site.rest()?;
-    scene.site.runs_its_tasks()?;
-    scene.clients.verify(scene.site)?;
+fn run_round(injector: &mut FaultInjector<'_>, fault: Fault) -> Result<Duration> {
+    injector.inject_and_repair(fault)?;
+    let outcome = injector.clients.next_write()?;
+    injector.site.wait_until_stable()?;
+    injector.site.wait_for_tasks()?;
+    injector.clients.verify(injector.site)?;
     Ok(outcome)
 }
 
 /// Prints the recovery times for each kind of fault.
-fn show(outcomes: &Outcomes) {
+fn print_recovery_times(outcomes: &Outcomes) {
     println!(
         "{:<30}{:>6}   until a write was accepted: median, longest",
         "fault", "times"

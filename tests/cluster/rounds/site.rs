@@ -7,7 +7,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use testhosts::http::Api;
 use testhosts::{Host, Hosts, Output, Process, Setup, eventually};
 
-use crate::cluster::look::{BOUNDED, SOON, agreed_at, all_run, engines_hold_now, text};
+use crate::cluster::look::{
+    RESPONSE_TIMEOUT, WAIT_LIMIT, check_converged, check_engine_containers, replicated_state_at,
+    text,
+};
 
 pub(super) const MANAGERS: usize = 3;
 pub(super) const WORKERS: usize = 2;
@@ -20,11 +23,11 @@ pub(super) const DISK_SIZE: &str = "16g";
 
 /// The cluster's hosts, managers first.
 #[derive(Debug)]
-pub(super) struct Site {
+pub(super) struct TestCluster {
     hosts: Hosts,
 }
 
-impl Site {
+impl TestCluster {
     /// Forms a cluster of three managers and two workers, with tasks on them.
     pub(super) fn new() -> Result<Self> {
         let setup = Setup::swarmr(u8::try_from(NODES)?, env!("CARGO_BIN_EXE_swarmr"));
@@ -41,53 +44,53 @@ impl Site {
                 "mkdir -p {DISK} && mount -t tmpfs -o size={DISK_SIZE},mode=700 disk {DISK}"
             );
             host.sh(&mount)?.ok()?;
-            host.start_daemon_alone(&[])
+            host.start_fake_daemon(&[])
         })?;
         let address = self.hosts[0].address();
         self.command(0, &format!("init --advertise-addr {address}"))?;
-        for place in 1..NODES {
-            self.join(place, 0)?;
+        for index in 1..NODES {
+            self.join(index, 0)?;
         }
         let create = format!("service create -d --name web --replicas {REPLICAS} web:1");
         self.command(0, &create)?;
-        self.rest()
+        self.wait_until_stable()
     }
 
     /// Joins a daemon through the manager `by`, in the role that its index implies.
-    fn join(&self, place: usize, by: usize) -> Result<()> {
-        let role = if place < MANAGERS {
+    fn join(&self, index: usize, by: usize) -> Result<()> {
+        let role = if index < MANAGERS {
             "manager"
         } else {
             "worker"
         };
         let token = self.command(by, &format!("join-token -q {role}"))?;
         let address = self.hosts[by].address();
-        self.command(place, &format!("join --token {token} {address}:2377"))?;
+        self.command(index, &format!("join --token {token} {address}:2377"))?;
         Ok(())
     }
 
     /// Runs a command whose arguments are separated by single spaces.
-    fn command(&self, place: usize, words: &str) -> Result<String> {
+    fn command(&self, index: usize, words: &str) -> Result<String> {
         let words: Vec<&str> = words.split(' ').collect();
-        self.hosts[place].swarmr(&words).and_then(Output::ok)
+        self.hosts[index].swarmr(&words).and_then(Output::ok)
     }
 
-    pub(super) fn host(&self, place: usize) -> &Host {
-        &self.hosts[place]
+    pub(super) fn host(&self, index: usize) -> &Host {
+        &self.hosts[index]
     }
 
-    pub(super) fn api(&self, place: usize) -> Result<Api> {
-        Ok(self.hosts[place].swarmr_api()?.within(BOUNDED))
+    pub(super) fn api(&self, index: usize) -> Result<Api> {
+        Ok(self.hosts[index].swarmr_api()?.within(RESPONSE_TIMEOUT))
     }
 
-    pub(super) fn daemon(&self, place: usize) -> Result<Process> {
-        let daemon = self.hosts[place].daemon();
-        daemon.with_context(|| format!("no daemon runs on {}", self.hosts[place].name()))
+    pub(super) fn daemon(&self, index: usize) -> Result<Process> {
+        let daemon = self.hosts[index].daemon();
+        daemon.with_context(|| format!("no daemon runs on {}", self.hosts[index].name()))
     }
 
     /// Returns the leader's index.
     pub(super) fn leader(&self) -> Result<usize> {
-        eventually("a leader is elected", SOON, || {
+        eventually("a leader is elected", WAIT_LIMIT, || {
             let leader = self.api(0)?.leader()?;
             let found = self.hosts.iter().position(|host| host.address() == leader);
             found.with_context(|| format!("the leader's address {leader} is no host's"))
@@ -95,37 +98,37 @@ impl Site {
     }
 
     /// Returns a daemon's node ID.
-    pub(super) fn id(&self, place: usize) -> Result<String> {
-        let info = self.api(place)?.get("/info")?;
+    pub(super) fn id(&self, index: usize) -> Result<String> {
+        let info = self.api(index)?.get("/info")?;
         Ok(text(&info, "/Swarm/NodeID"))
     }
 
     /// Kills a daemon, unless it has already exited.
-    pub(super) fn kill(&self, place: usize) -> Result<()> {
-        let host = &self.hosts[place];
+    pub(super) fn kill(&self, index: usize) -> Result<()> {
+        let host = &self.hosts[index];
         match host.daemon() {
             Some(_) => host.kill_daemon(),
             None => Ok(()),
         }
     }
 
-    pub(super) fn start(&self, place: usize) -> Result<()> {
-        self.hosts[place].start_daemon_alone(&[])
+    pub(super) fn start(&self, index: usize) -> Result<()> {
+        self.hosts[index].start_fake_daemon(&[])
     }
 
     /// Removes a manager that no longer starts, and joins an empty one in its place.
-    pub(super) fn replace(&self, place: usize, previous: &str) -> Result<()> {
-        let by = (place + 1) % MANAGERS;
+    pub(super) fn replace(&self, index: usize, previous: &str) -> Result<()> {
+        let by = (index + 1) % MANAGERS;
         self.command(by, &format!("node rm --force {previous}"))?;
         let clear = format!("rm -rf {DISK}/*");
-        self.hosts[place].sh(&clear)?.ok()?;
-        self.start(place)?;
-        self.join(place, by)
+        self.hosts[index].sh(&clear)?.ok()?;
+        self.start(index)?;
+        self.join(index, by)
     }
 
     /// Returns the newest segment of a manager's log.
-    pub(super) fn log(&self, place: usize) -> Result<PathBuf> {
-        let folder = self.hosts[place].path(&format!("{DISK}/raft/log"))?;
+    pub(super) fn log(&self, index: usize) -> Result<PathBuf> {
+        let folder = self.hosts[index].path(&format!("{DISK}/raft/log"))?;
         let files = fs::read_dir(&folder).with_context(|| folder.display().to_string())?;
         let files = files.flatten().map(|file| file.path());
         let logs = files.filter(|file| file.extension().is_some_and(|it| it == "log"));
@@ -133,22 +136,22 @@ impl Site {
     }
 
     /// Waits until every manager sees all nodes ready, all managers reachable, and one leader.
-    pub(super) fn rest(&self) -> Result<()> {
-        eventually("the cluster is stable", SOON, || {
-            for place in 0..MANAGERS {
-                let rests = self.api(place)?.at_rest(NODES, MANAGERS);
-                rests.with_context(|| format!("as {} sees it", self.hosts[place].name()))?;
+    pub(super) fn wait_until_stable(&self) -> Result<()> {
+        eventually("the cluster is stable", WAIT_LIMIT, || {
+            for index in 0..MANAGERS {
+                let rests = self.api(index)?.ensure_stable(NODES, MANAGERS);
+                rests.with_context(|| format!("as {} sees it", self.hosts[index].name()))?;
             }
             Ok(())
         })
     }
 
     /// Waits until all managers have the same state.
-    pub(super) fn agrees(&self) -> Result<()> {
-        eventually("all managers hold the same", SOON, || {
-            let first = agreed_at(&self.api(0)?)?;
-            for place in 1..MANAGERS {
-                let other = agreed_at(&self.api(place)?)?;
+    pub(super) fn wait_for_same_state(&self) -> Result<()> {
+        eventually("all managers hold the same", WAIT_LIMIT, || {
+            let first = replicated_state_at(&self.api(0)?)?;
+            for index in 1..MANAGERS {
+                let other = replicated_state_at(&self.api(index)?)?;
                 ensure!(other == first, "one has {first}, another {other}");
             }
             Ok(())
@@ -156,22 +159,22 @@ impl Site {
     }
 
     /// Waits until every task is running exactly once.
-    pub(super) fn runs_its_tasks(&self) -> Result<()> {
+    pub(super) fn wait_for_tasks(&self) -> Result<()> {
         let state_dirs = self.hosts.iter().map(|host| host.path(DISK));
         let state_dirs = state_dirs.collect::<Result<Vec<PathBuf>>>()?;
         let api = self.api(0)?;
-        eventually("each task runs once", SOON, || {
-            engines_hold_now(&state_dirs, &all_run(&api, "web", REPLICAS)?)
+        eventually("each task runs once", WAIT_LIMIT, || {
+            check_engine_containers(&state_dirs, &check_converged(&api, "web", REPLICAS)?)
         })
     }
 
     /// Fails if any daemon has panicked.
-    pub(super) fn is_calm(&self) -> Result<()> {
+    pub(super) fn check_no_panics(&self) -> Result<()> {
         for host in self.hosts.iter() {
             let log = host.logs(usize::MAX);
             let panicked = log.lines().position(|line| line.contains("panicked"));
-            if let Some(place) = panicked {
-                let lines: Vec<&str> = log.lines().skip(place).take(20).collect();
+            if let Some(index) = panicked {
+                let lines: Vec<&str> = log.lines().skip(index).take(20).collect();
                 bail!("{} panicked:\n{}", host.name(), lines.join("\n"));
             }
         }

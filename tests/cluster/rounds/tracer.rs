@@ -10,39 +10,45 @@ use nix::unistd::Pid;
 use tempfile::NamedTempFile;
 use testhosts::{Process, eventually};
 
-use crate::cluster::look::SOON;
+use crate::cluster::look::WAIT_LIMIT;
 
 /// The system call with which a manager flushes its log.
 const FLUSH: &str = "fdatasync";
 
 /// Deadline for `strace` to detach from a process.
-const LAST_WORDS: Duration = Duration::from_secs(3);
+const DETACH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An `strace` process that is attached to a daemon until this is dropped.
 #[derive(Debug)]
 pub(super) struct Tracer {
     strace: Child,
-    told: NamedTempFile,
+    output_file: NamedTempFile,
 }
 
 impl Tracer {
     /// Injects `how` into every log flush, in `strace`'s syntax: `error=EIO` or
     /// `delay_enter=MICROSECONDS`. Returns after the first injection.
-    pub(super) fn harm_flushes(of: &Process, how: &str) -> Result<Self> {
-        let told = NamedTempFile::new()?;
+    pub(super) fn inject_into_flushes(of: &Process, how: &str) -> Result<Self> {
+        let output_file = NamedTempFile::new()?;
         let strace = Command::new("strace")
             .args(["-f", "-qq", "-e", &format!("trace={FLUSH}")])
             .args(["-e", &format!("inject={FLUSH}:{how}"), "-o"])
-            .arg(told.path())
+            .arg(output_file.path())
             .args(["-p", &of.pid.to_string()])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn()
             .context("start strace")?;
-        let tracer = Self { strace, told };
-        eventually("a flush fails", SOON, || {
-            let told = fs::read_to_string(tracer.told.path())?;
-            ensure!(told.contains(FLUSH), "none was seen: {told:?}");
+        let tracer = Self {
+            strace,
+            output_file,
+        };
+        eventually("a flush fails", WAIT_LIMIT, || {
+            let output_file = fs::read_to_string(tracer.output_file.path())?;
+            ensure!(
+                output_file.contains(FLUSH),
+                "none was seen: {output_file:?}"
+            );
             Ok(())
         })?;
         Ok(tracer)
@@ -56,7 +62,7 @@ impl Drop for Tracer {
             let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
         }
         // If the process has died, `strace` may wait forever for one of its threads.
-        let ended = eventually("strace ends", LAST_WORDS, || {
+        let ended = eventually("strace ends", DETACH_TIMEOUT, || {
             ensure!(self.strace.try_wait()?.is_some(), "it is still running");
             Ok(())
         });

@@ -4,7 +4,7 @@
 use crate::Target;
 
 /// Maximum length of an input.
-pub const LONGEST_BYTES: usize = 64 << 10;
+pub const MAX_INPUT_BYTES: usize = 64 << 10;
 
 /// The inputs of one target.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ const NUMBERS: [&[u8]; 8] = [
     b"99999999999999999999999999999999999999999",
 ];
 /// Delimiters of various grammars.
-const MARKS: [&[u8]; 16] = [
+const DELIMITERS: [&[u8]; 16] = [
     b"{{", b"}}", b"${", b"}", b"[", b"(", b"\"", b"'", b",", b"=", b"/", b":", b"..", b"\n",
     b"\0", b"\xff",
 ];
@@ -48,71 +48,71 @@ impl Cases {
         if let Some(sample) = self.samples.get(number) {
             return sample.clone();
         }
-        let mut dice = Dice(self.seed ^ ((number as u64) << 32));
-        let mut input = self.sample(&mut dice).to_vec();
-        for _ in 0..=dice.below(4) {
-            self.damage(&mut input, &mut dice);
-            input.truncate(LONGEST_BYTES);
+        let mut rng = SeededRng(self.seed ^ ((number as u64) << 32));
+        let mut input = self.sample(&mut rng).to_vec();
+        for _ in 0..=rng.below(4) {
+            self.mutate(&mut input, &mut rng);
+            input.truncate(MAX_INPUT_BYTES);
         }
         input
     }
 
-    fn sample(&self, dice: &mut Dice) -> &[u8] {
-        let chosen = self.samples.get(dice.below(self.samples.len()));
+    fn sample(&self, rng: &mut SeededRng) -> &[u8] {
+        let chosen = self.samples.get(rng.below(self.samples.len()));
         chosen.map_or(&[], Vec::as_slice)
     }
 
-    fn damage(&self, input: &mut Vec<u8>, dice: &mut Dice) {
-        let at = dice.below(input.len() + 1);
+    fn mutate(&self, input: &mut Vec<u8>, rng: &mut SeededRng) {
+        let at = rng.below(input.len() + 1);
         let rest = input.len() - at;
-        match dice.below(9) {
+        match rng.below(9) {
             0 => {
                 if let Some(byte) = input.get_mut(at) {
-                    *byte ^= 1 << dice.below(8);
+                    *byte ^= 1 << rng.below(8);
                 }
             }
             1 => {
                 if let Some(byte) = input.get_mut(at) {
-                    *byte = dice.byte();
+                    *byte = rng.byte();
                 }
             }
             // Set a length or count to an extreme value, in either byte order.
             2 => {
-                let width = (1_usize << dice.below(4)).min(rest);
+                let width = (1_usize << rng.below(4)).min(rest);
                 let [first, others] =
-                    dice.one_of(&[[0, 0], [0xff, 0xff], [0x7f, 0xff], [0xff, 0x7f]]);
+                    rng.one_of(&[[0, 0], [0xff, 0xff], [0x7f, 0xff], [0xff, 0x7f]]);
                 input[at..at + width].fill(others);
                 if let Some(byte) = input.get_mut(at) {
                     *byte = first;
                 }
             }
             3 => input.truncate(at),
-            4 => drop(input.drain(at..at + dice.below(17).min(rest))),
+            4 => drop(input.drain(at..at + rng.below(17).min(rest))),
             // Repeat a piece, which makes lists long and nesting deep.
             5 => {
-                let piece = input[at..at + dice.below(33).min(rest)].to_vec();
-                let times = (1_usize << dice.below(13)).min(LONGEST_BYTES / piece.len().max(1));
+                let piece = input[at..at + rng.below(33).min(rest)].to_vec();
+                let times = (1_usize << rng.below(13)).min(MAX_INPUT_BYTES / piece.len().max(1));
                 drop(input.splice(at..at, piece.repeat(times)));
             }
             6 => {
-                let other = self.sample(dice);
+                let other = self.sample(rng);
                 input.truncate(at);
-                input.extend_from_slice(&other[dice.below(other.len() + 1)..]);
+                input.extend_from_slice(&other[rng.below(other.len() + 1)..]);
             }
             7 => {
                 let digits = input[at..].iter().take_while(|byte| byte.is_ascii_digit());
                 let end = at + digits.count();
-                drop(input.splice(at..end, dice.one_of(&NUMBERS).iter().copied()));
+                drop(input.splice(at..end, rng.one_of(&NUMBERS).iter().copied()));
             }
-            _ => drop(input.splice(at..at, dice.one_of(&MARKS).iter().copied())),
+            _ => drop(input.splice(at..at, rng.one_of(&DELIMITERS).iter().copied())),
         }
     }
 }
 
 /// SplitMix64.
-struct Dice(u64);
+struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     const fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

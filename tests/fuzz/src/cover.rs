@@ -16,6 +16,6 @@ libfuzzer_sys::fuzz_target!(
     },
     |input: &[u8]| {
         let target = TARGET.get().expect("it was chosen before any input");
-        (target.take)(input);
+        (target.run)(input);
     }
 );

@@ -14,7 +14,7 @@ mod messages;
 mod round_trips;
 mod words;
 
-pub use cases::{Cases, LONGEST_BYTES};
+pub use cases::{Cases, MAX_INPUT_BYTES};
 pub use kubernetes::workload_sample;
 
 /// A decoder or parser to fuzz.
@@ -22,21 +22,17 @@ pub use kubernetes::workload_sample;
 pub struct Target {
     pub name: &'static str,
     /// Accepts any bytes and returns `None` if they are invalid. Panics if it finds a bug.
-    pub take: fn(&[u8]) -> Option<()>,
+    pub run: fn(&[u8]) -> Option<()>,
     /// Returns valid inputs.
     pub samples: fn() -> Vec<Vec<u8>>,
 }
 
 const fn target(
     name: &'static str,
-    take: fn(&[u8]) -> Option<()>,
+    run: fn(&[u8]) -> Option<()>,
     samples: fn() -> Vec<Vec<u8>>,
 ) -> Target {
-    Target {
-        name,
-        take,
-        samples,
-    }
+    Target { name, run, samples }
 }
 
 #[must_use]

@@ -14,14 +14,14 @@ use std::path::Path;
 use std::thread;
 
 use anyhow::{Context as _, anyhow, ensure};
-use fuzz::{Cases, LONGEST_BYTES, Target, find, targets};
+use fuzz::{Cases, MAX_INPUT_BYTES, Target, find, targets};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Stack size of the daemon's threads, on which most of this code runs.
 const STACK_BYTES: usize = 2 << 20;
 /// Memory that an input may use: a fixed amount plus a hundred times its maximum length. For types
 /// that keep unknown fields, serde preallocates 1 MiB per nesting level.
-const MEMORY_BYTES: usize = (256 << 20) + 100 * LONGEST_BYTES;
+const MEMORY_BYTES: usize = (256 << 20) + 100 * MAX_INPUT_BYTES;
 
 fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -29,14 +29,14 @@ fn main() -> anyhow::Result<()> {
     match arguments.as_slice() {
         [] => watch::all(),
         ["--samples", folder] => write_samples(Path::new(folder)),
-        [name] => on_a_thread(find(name)?, take_cases),
+        [name] => run_on_thread(find(name)?, run_cases),
         [name, files @ ..] => {
             let read = |file: &&str| fs::read(file).with_context(|| (*file).to_owned());
             let inputs = files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
-            on_a_thread(find(name)?, move |target| {
+            run_on_thread(find(name)?, move |target| {
                 inputs.iter().for_each(|input| {
-                    let taken = (target.take)(input);
-                    println!("{} bytes: understood: {}", input.len(), taken.is_some());
+                    let decoded = (target.run)(input);
+                    println!("{} bytes: understood: {}", input.len(), decoded.is_some());
                 });
                 Ok(())
             })
@@ -49,38 +49,38 @@ pub(crate) fn seed() -> anyhow::Result<u64> {
     setting("PROPTEST_RNG_SEED", 1)
 }
 
-fn setting(name: &str, usual: u64) -> anyhow::Result<u64> {
+fn setting(name: &str, default: u64) -> anyhow::Result<u64> {
     match std::env::var(name) {
         Ok(text) => text.parse().with_context(|| format!("{name}={text:?}")),
-        Err(_) => Ok(usual),
+        Err(_) => Ok(default),
     }
 }
 
-fn on_a_thread(
+fn run_on_thread(
     target: Target,
-    take: impl FnOnce(&Target) -> anyhow::Result<()> + Send + 'static,
+    run: impl FnOnce(&Target) -> anyhow::Result<()> + Send + 'static,
 ) -> anyhow::Result<()> {
     let thread = thread::Builder::new().stack_size(STACK_BYTES);
-    let taking = thread.spawn(move || take(&target))?;
+    let handle = thread.spawn(move || run(&target))?;
     // The panic hook has already printed the message.
-    taking.join().map_err(|_| anyhow!("it panicked"))?
+    handle.join().map_err(|_| anyhow!("it panicked"))?
 }
 
 /// Prints each input's number before running it, so that the last line identifies the input that
 /// killed the process.
-fn take_cases(target: &Target) -> anyhow::Result<()> {
+fn run_cases(target: &Target) -> anyhow::Result<()> {
     let cases = Cases::of(target, seed()?);
     let samples = cases.samples();
-    let made = setting("PROPTEST_CASES", 256)?;
-    for number in 0..samples + usize::try_from(made)? {
+    let mutations = setting("PROPTEST_CASES", 256)?;
+    for number in 0..samples + usize::try_from(mutations)? {
         // After the samples, all one-time initialization is done.
         if number == samples {
-            limit(made)?;
+            limit(mutations)?;
         }
         println!("{number}");
-        let taken = (target.take)(&cases.input(number));
+        let decoded = (target.run)(&cases.input(number));
         ensure!(
-            taken.is_some() || number >= samples,
+            decoded.is_some() || number >= samples,
             "sample {number} can no longer be decoded"
         );
     }
@@ -101,12 +101,12 @@ fn limit(inputs: u64) -> anyhow::Result<()> {
     set(Resource::Core, 0)?;
     // Most inputs take far less than a millisecond.
     set(Resource::Cpu, 60 + inputs / 50)?;
-    set(Resource::Data, taken_bytes()? + MEMORY_BYTES as u64)?;
+    set(Resource::Data, data_segment_bytes()? + MEMORY_BYTES as u64)?;
     Ok(())
 }
 
 /// Returns this process's current usage of the memory that `Resource::Data` limits.
-fn taken_bytes() -> anyhow::Result<u64> {
+fn data_segment_bytes() -> anyhow::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmData:"));
     let kib = line.and_then(|line| line.split_whitespace().next());

@@ -86,7 +86,7 @@ pub(crate) const TARGETS: &[Target] = &[
         swarmr_net::fuzzing::device_packet,
         device_packets,
     ),
-    target("dns-question", swarmr_net::fuzzing::question, questions),
+    target("dns-question", swarmr_net::fuzzing::question, dns_queries),
     target(
         "data-plane-ask",
         swarmr_net::fuzzing::data_plane_ask,
@@ -286,7 +286,7 @@ fn device_packets() -> Vec<Vec<u8>> {
 
 /// Returns DNS queries for the addresses of `web` and its tasks, with and without EDNS, and an SRV
 /// query.
-fn questions() -> Vec<Vec<u8>> {
+fn dns_queries() -> Vec<Vec<u8>> {
     let plain = b"\0\x4d\x01\0\0\x01\0\0\0\0\0\0\x03web\0\0\x01\0\x01".to_vec();
     let tasks = b"\0\x4d\x01\0\0\x01\0\0\0\0\0\x01\x05tasks\x03web\0\0\x01\0\x01\0\0\x29\x04\xd0\0\0\0\0\0\0";
     let served = b"\0\x4d\x01\0\0\x01\0\0\0\0\0\0\x03_80\x04_tcp\x03web\0\0\x21\0\x01";

@@ -16,7 +16,7 @@ use swarmr::spec::taint::{Taint, Toleration};
 use crate::{Target, target, texts};
 
 pub(crate) const TARGETS: &[Target] = &[
-    target("probe", reads_back::<Probe>, || {
+    target("probe", round_trip::<Probe>, || {
         texts(&[
             "https=admin/ready?a=b,header=Host:a.test,period=2s,timeout=1s,delay=1m,failures=5,successes=2",
             "grpc=50051,service=db",
@@ -24,7 +24,7 @@ pub(crate) const TARGETS: &[Target] = &[
             "exec=a 'b c' \"d\"",
         ])
     }),
-    target("hook", reads_back::<Hook>, || {
+    target("hook", round_trip::<Hook>, || {
         texts(&["sleep=5s", "\"http=80/a,b\"", "user=a,dir=/b,env=C=1,cmd=d"])
     }),
     target("pod-option", pod_option, || {
@@ -40,13 +40,13 @@ pub(crate) const TARGETS: &[Target] = &[
     target("taint", taint, || {
         texts(&["a.b/c=d:NoExecute", "*:NoSchedule", "gpu"])
     }),
-    target("selector", reads_back::<LabelSelector>, || {
+    target("selector", round_trip::<LabelSelector>, || {
         texts(&["a=b,c!=d,e in (f,g),h notin (i,j),k,!l"])
     }),
-    target("selector-port", reads_back::<SelectorPort>, || {
+    target("selector-port", round_trip::<SelectorPort>, || {
         texts(&["80:http", "53:5353/udp,name=dns,published=0"])
     }),
-    target("policy-rule", reads_back::<PolicyRule>, || {
+    target("policy-rule", round_trip::<PolicyRule>, || {
         texts(&[
             "tasks=app in (a,b);namespace=shop;port=8000-8100;port=dns/udp",
             "cidr=10.0.0.0/8;except=10.1.0.0/16;port=*/udp",
@@ -65,7 +65,7 @@ fn parse<T: FromStr>(bytes: &[u8]) -> Option<T> {
     std::str::from_utf8(bytes).ok()?.parse().ok()
 }
 
-fn reads_back<T: FromStr + Display + Debug + PartialEq>(bytes: &[u8]) -> Option<()> {
+fn round_trip<T: FromStr + Display + Debug + PartialEq>(bytes: &[u8]) -> Option<()> {
     let value: T = parse(bytes)?;
     assert_eq!(value.to_string().parse::<T>().ok(), Some(value));
     Some(())
@@ -73,13 +73,13 @@ fn reads_back<T: FromStr + Display + Debug + PartialEq>(bytes: &[u8]) -> Option<
 
 fn pod_option(bytes: &[u8]) -> Option<()> {
     let parsers = [
-        reads_back::<Amount>,
-        reads_back::<ConfigDirectory>,
-        reads_back::<EnvSource>,
-        reads_back::<NamedPort>,
-        reads_back::<ScratchMount>,
-        reads_back::<SlotVolume>,
-        reads_back::<TaskContainer>,
+        round_trip::<Amount>,
+        round_trip::<ConfigDirectory>,
+        round_trip::<EnvSource>,
+        round_trip::<NamedPort>,
+        round_trip::<ScratchMount>,
+        round_trip::<SlotVolume>,
+        round_trip::<TaskContainer>,
     ];
     parsers
         .map(|parser| parser(bytes))
@@ -93,7 +93,7 @@ fn taint(bytes: &[u8]) -> Option<()> {
         let (name, value) = taint.label();
         assert_eq!(Taint::from_label(&name, &value), Some(taint));
     }
-    reads_back::<Taint>(bytes).or(reads_back::<Toleration>(bytes))
+    round_trip::<Taint>(bytes).or(round_trip::<Toleration>(bytes))
 }
 
 /// Compares texts, because a count above `i64::MAX` is printed as that limit.

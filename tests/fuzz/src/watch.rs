@@ -10,7 +10,7 @@ use fuzz::{Cases, Target, targets};
 use crate::seed;
 
 /// Number of trailing bytes of stderr to report from a failed process.
-const SAID_BYTES: usize = 4_000;
+const STDERR_TAIL_BYTES: usize = 4_000;
 
 pub(crate) fn all() -> anyhow::Result<()> {
     let program = std::env::current_exe()?;
@@ -18,7 +18,7 @@ pub(crate) fn all() -> anyhow::Result<()> {
     for target in targets() {
         let output = Command::new(&program).arg(target.name).output()?;
         if !output.status.success() {
-            failures.push(tell(&target, &output)?);
+            failures.push(describe_failure(&target, &output)?);
         }
     }
     ensure!(failures.is_empty(), "{}", failures.join("\n\n"));
@@ -26,7 +26,7 @@ pub(crate) fn all() -> anyhow::Result<()> {
 }
 
 /// Saves the input that killed the process, and describes how to reproduce the failure.
-fn tell(target: &Target, output: &Output) -> anyhow::Result<String> {
+fn describe_failure(target: &Target, output: &Output) -> anyhow::Result<String> {
     let name = target.name;
     let status = output.status;
     let numbers = String::from_utf8_lossy(&output.stdout);
@@ -36,7 +36,7 @@ fn tell(target: &Target, output: &Output) -> anyhow::Result<String> {
     let file = std::env::temp_dir().join(format!("swarmr-fuzz-{name}-{number}"));
     fs::write(&file, input)?;
     let text = String::from_utf8_lossy(&output.stderr);
-    let end = &text[text.floor_char_boundary(text.len().saturating_sub(SAID_BYTES))..];
+    let end = &text[text.floor_char_boundary(text.len().saturating_sub(STDERR_TAIL_BYTES))..];
     let file = file.display();
     Ok(format!(
         "{name}: input {number} ended it ({status}):\n{end}\nagain: cargo run --package fuzz -- {name} {file}"

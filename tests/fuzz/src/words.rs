@@ -153,12 +153,12 @@ fn compose(bytes: &[u8]) -> Option<()> {
         expands: true,
     };
     // Any other referenced file is missing, and each round may request more.
-    let mut made = stack::convert(&request, &files);
-    while let Outcome::Wants(paths) = made {
+    let mut outcome = stack::convert(&request, &files);
+    while let Outcome::Wants(paths) = outcome {
         files.extend(paths.into_iter().map(|path| (path, Content::Missing)));
-        made = stack::convert(&request, &files);
+        outcome = stack::convert(&request, &files);
     }
-    let Outcome::Made(..) = made else {
+    let Outcome::Made(..) = outcome else {
         return None;
     };
     if let Outcome::Made(text, _) = stack::compose(&request, &files) {
@@ -185,30 +185,30 @@ fn mount(bytes: &[u8]) -> Option<()> {
 fn option(bytes: &[u8]) -> Option<()> {
     let text = text(bytes)?;
     let understood = [
-        is_one(parse::affinity, text),
-        is_one(|text| parse::autoscale(text, None), text),
-        is_one(parse::autoscale_schedule, text),
-        is_one(parse::capability, text),
-        is_one(parse::device, text),
-        is_one(parse::device_kind, text),
-        is_one(parse::driver_opt, text),
-        is_one(parse::fields, text),
-        is_one(parse::file_reference, text),
-        is_one(parse::generic_resource, text),
-        is_one(parse::gpus, text),
-        is_one(parse::host, text),
-        is_one(parse::network, text),
-        is_one(parse::node_resource, text),
-        is_one(parse::placement_preference, text),
-        is_one(parse::scale, text),
-        is_one(parse::sysctl, text),
-        is_one(parse::ulimit, text),
-        is_one(parse::words, text),
+        parses(parse::affinity, text),
+        parses(|text| parse::autoscale(text, None), text),
+        parses(parse::autoscale_schedule, text),
+        parses(parse::capability, text),
+        parses(parse::device, text),
+        parses(parse::device_kind, text),
+        parses(parse::driver_opt, text),
+        parses(parse::fields, text),
+        parses(parse::file_reference, text),
+        parses(parse::generic_resource, text),
+        parses(parse::gpus, text),
+        parses(parse::host, text),
+        parses(parse::network, text),
+        parses(parse::node_resource, text),
+        parses(parse::placement_preference, text),
+        parses(parse::scale, text),
+        parses(parse::sysctl, text),
+        parses(parse::ulimit, text),
+        parses(parse::words, text),
     ];
     understood.contains(&true).then_some(())
 }
 
-fn is_one<T>(parse: impl Fn(&str) -> Result<T, ParseError>, text: &str) -> bool {
+fn parses<T>(parse: impl Fn(&str) -> Result<T, ParseError>, text: &str) -> bool {
     parse(text).is_ok()
 }
 
@@ -226,10 +226,10 @@ fn quantity(bytes: &[u8]) -> Option<()> {
         assert_eq!(parse::duration(&length.to_string()).as_ref(), Ok(length));
     }
     let others = [
-        is_one(parse::bytes, text),
-        is_one(parse::cpus, text),
-        is_one(parse::error_rate, text),
-        is_one(parse::ratio, text),
+        parses(parse::bytes, text),
+        parses(parse::cpus, text),
+        parses(parse::error_rate, text),
+        parses(parse::ratio, text),
     ];
     (duration.is_ok() || others.contains(&true)).then_some(())
 }

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 #[test]
-fn no_input_makes_a_decoder_panic_or_takes_much_time_or_memory() {
+fn decoders_do_not_panic_or_exceed_resource_limits() {
     let program = Command::new(env!("CARGO_BIN_EXE_fuzz")).output();
     let program = program.expect("cargo has built it");
     let output = String::from_utf8_lossy(&program.stderr);

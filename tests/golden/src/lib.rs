@@ -65,26 +65,26 @@ impl Group {
         }
     }
 
-    /// Checks this tree's encoding of a sample against the releases'. `again` decodes and
+    /// Checks this tree's encoding of a sample against the releases'. `reencode` decodes and
     /// re-encodes bytes.
-    pub fn hold<E: std::fmt::Display>(
+    pub fn check_sample<E: std::fmt::Display>(
         &mut self,
         sample: &str,
         written: Vec<u8>,
-        again: impl Fn(&[u8]) -> Result<Vec<u8>, E>,
+        reencode: impl Fn(&[u8]) -> Result<Vec<u8>, E>,
     ) {
         for (release, samples) in &self.releases {
             let Some(known) = samples.get(sample) else {
                 continue;
             };
-            let problem = match again(known) {
+            let problem = match reencode(known) {
                 Err(error) => Some(format!("cannot be read any more: {error}")),
                 Ok(read) if read != written => Some("now decodes to a different value".to_owned()),
                 Ok(_) => self.form.loss(known, &written),
             };
-            let place = format!("{}/{sample} of {release}", self.name);
+            let location = format!("{}/{sample} of {release}", self.name);
             self.problems
-                .extend(problem.map(|it| format!("{place}: {it}")));
+                .extend(problem.map(|it| format!("{location}: {it}")));
         }
         let previous = self.written.insert(sample.to_owned(), written);
         assert!(previous.is_none(), "{sample} is duplicated");
@@ -104,7 +104,7 @@ impl Group {
             let lines = self
                 .written
                 .iter()
-                .map(|(name, bytes)| format!("{name} {}\n", digits(bytes)));
+                .map(|(name, bytes)| format!("{name} {}\n", hex(bytes)));
             let folder = path.parent().unwrap_or(&path);
             fs::create_dir_all(folder).expect("a folder for samples");
             fs::write(&path, lines.collect::<String>()).expect("samples can be written");
@@ -139,8 +139,8 @@ impl Form {
             }
             Self::Named | Self::Json => match (self.tree(known), self.tree(written)) {
                 (Some(known), Some(written)) => written
-                    .beyond(&known)
-                    .map(|place| format!("a node of that release would lose {place}")),
+                    .first_difference(&known)
+                    .map(|location| format!("a node of that release would lose {location}")),
                 _ => Some("has no names in it".to_owned()),
             },
         }
@@ -155,17 +155,17 @@ impl Form {
     }
 }
 
-/// Returns the samples of a group whose names start with `beginning`, from all releases and this
+/// Returns the samples of a group whose names start with `prefix`, from all releases and this
 /// tree. Fuzzers use them as seeds.
 #[must_use]
-pub fn known(group: &str, beginning: &str) -> Vec<Vec<u8>> {
+pub fn known(group: &str, prefix: &str) -> Vec<Vec<u8>> {
     let folders = fs::read_dir(formats()).into_iter().flatten().flatten();
     let texts = folders.filter_map(|folder| fs::read_to_string(folder.path().join(group)).ok());
     let all = texts.flat_map(|text| samples(&text));
-    let wanted = all.filter(|(name, _)| name.starts_with(beginning));
+    let matching = all.filter(|(name, _)| name.starts_with(prefix));
     // Sort and deduplicate, because directories are listed in any order and most releases have the
     // same samples.
-    let known: BTreeSet<Vec<u8>> = wanted.map(|(_, bytes)| bytes).collect();
+    let known: BTreeSet<Vec<u8>> = matching.map(|(_, bytes)| bytes).collect();
     known.into_iter().collect()
 }
 
@@ -177,17 +177,15 @@ pub fn formats() -> PathBuf {
 
 fn samples(text: &str) -> Samples {
     let read = |line: &str| {
-        let (name, digits) = line.split_once(' ')?;
-        let pairs = (0..digits.len())
-            .step_by(2)
-            .map(|at| digits.get(at..at + 2));
+        let (name, hex) = line.split_once(' ')?;
+        let pairs = (0..hex.len()).step_by(2).map(|at| hex.get(at..at + 2));
         let bytes = pairs.map(|pair| u8::from_str_radix(pair?, 16).ok());
         Some((name.to_owned(), bytes.collect::<Option<Vec<u8>>>()?))
     };
     text.lines().filter_map(read).collect()
 }
 
-fn digits(bytes: &[u8]) -> String {
+fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -226,9 +224,9 @@ mod tests {
     }
 
     #[test]
-    fn samples_are_read_as_they_are_written() {
+    fn samples_round_trip_through_hex() {
         let bytes: Vec<u8> = (0..=255).collect();
-        let text = format!("a {}\nb \n", digits(&bytes));
+        let text = format!("a {}\nb \n", hex(&bytes));
         let read = samples(&text);
         assert_eq!(read["a"], bytes);
         assert!(read["b"].is_empty());

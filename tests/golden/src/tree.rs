@@ -7,10 +7,10 @@ use serde::de::{Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Tree {
-    Nothing,
-    Truth(bool),
+    Null,
+    Bool(bool),
     Number(i128),
-    Fraction(f64),
+    Float(f64),
     Text(String),
     Bytes(Vec<u8>),
     List(Vec<Self>),
@@ -20,12 +20,12 @@ pub(crate) enum Tree {
 impl Tree {
     /// Returns the path of the first field in which this value carries information that differs
     /// from `other`.
-    pub(crate) fn beyond(&self, other: &Self) -> Option<String> {
-        let within = |name: &str, place: String| {
-            if place.is_empty() {
+    pub(crate) fn first_difference(&self, other: &Self) -> Option<String> {
+        let within = |name: &str, location: String| {
+            if location.is_empty() {
                 name.to_owned()
             } else {
-                format!("{name}.{place}")
+                format!("{name}.{location}")
             }
         };
         match (self, other) {
@@ -39,8 +39,8 @@ impl Tree {
                 let more = entries
                     .iter()
                     .find_map(|(key, value)| match find(known, key) {
-                        Some(known) => Some(within(&key.name(), value.beyond(&known)?)),
-                        None => (!value.says_nothing()).then(|| key.name()),
+                        Some(known) => Some(within(&key.name(), value.first_difference(&known)?)),
+                        None => (!value.is_empty_or_zero()).then(|| key.name()),
                     });
                 let mut gone = known.iter().filter(|(key, _)| find(entries, key).is_none());
                 more.or_else(|| gone.next().map(|(key, _)| key.name()))
@@ -48,7 +48,7 @@ impl Tree {
             (Self::List(values), Self::List(known)) if values.len() == known.len() => {
                 let mut pairs = values.iter().zip(known).enumerate();
                 pairs.find_map(|(at, (value, known))| {
-                    Some(within(&at.to_string(), value.beyond(known)?))
+                    Some(within(&at.to_string(), value.first_difference(known)?))
                 })
             }
             _ => (self != other).then(String::new),
@@ -56,14 +56,14 @@ impl Tree {
     }
 
     /// Returns whether this is an empty or zero value, which a reader can ignore without loss.
-    fn says_nothing(&self) -> bool {
+    fn is_empty_or_zero(&self) -> bool {
         match self {
-            Self::Nothing | Self::Truth(false) | Self::Number(0) => true,
-            Self::Truth(true) | Self::Number(_) | Self::Fraction(_) => false,
+            Self::Null | Self::Bool(false) | Self::Number(0) => true,
+            Self::Bool(true) | Self::Number(_) | Self::Float(_) => false,
             Self::Text(text) => text.is_empty(),
             Self::Bytes(bytes) => bytes.is_empty(),
             Self::List(values) => values.is_empty(),
-            Self::Map(entries) => entries.iter().all(|(_, value)| value.says_nothing()),
+            Self::Map(entries) => entries.iter().all(|(_, value)| value.is_empty_or_zero()),
         }
     }
 
@@ -77,13 +77,13 @@ impl Tree {
 
 impl<'de> Deserialize<'de> for Tree {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Anything)
+        deserializer.deserialize_any(TreeVisitor)
     }
 }
 
-struct Anything;
+struct TreeVisitor;
 
-impl<'de> Visitor<'de> for Anything {
+impl<'de> Visitor<'de> for TreeVisitor {
     type Value = Tree;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -91,11 +91,11 @@ impl<'de> Visitor<'de> for Anything {
     }
 
     fn visit_unit<E: Error>(self) -> Result<Tree, E> {
-        Ok(Tree::Nothing)
+        Ok(Tree::Null)
     }
 
     fn visit_none<E: Error>(self) -> Result<Tree, E> {
-        Ok(Tree::Nothing)
+        Ok(Tree::Null)
     }
 
     fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<Tree, D::Error> {
@@ -103,7 +103,7 @@ impl<'de> Visitor<'de> for Anything {
     }
 
     fn visit_bool<E: Error>(self, truth: bool) -> Result<Tree, E> {
-        Ok(Tree::Truth(truth))
+        Ok(Tree::Bool(truth))
     }
 
     fn visit_i64<E: Error>(self, number: i64) -> Result<Tree, E> {
@@ -115,7 +115,7 @@ impl<'de> Visitor<'de> for Anything {
     }
 
     fn visit_f64<E: Error>(self, fraction: f64) -> Result<Tree, E> {
-        Ok(Tree::Fraction(fraction))
+        Ok(Tree::Float(fraction))
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Tree, E> {

@@ -15,9 +15,9 @@ const UDP: u64 = 28;
 /// length.
 const QUIC: u64 = 34;
 /// Size of an acknowledgement that is piggybacked on another packet.
-const ACK_ALONG: u64 = 6;
+const ACK_PIGGYBACKED: u64 = 6;
 /// Size of an acknowledgement in its own packet.
-const ACK_ALONE: u64 = UDP + 39;
+const ACK_STANDALONE: u64 = UDP + 39;
 /// How long an acknowledgement waits to be piggybacked. This is the most that `quinn` requests on
 /// paths with shorter round trips, regardless of `Limits::ack_delay`.
 const ACK_DELAY: u64 = 25_000;
@@ -30,7 +30,7 @@ pub const HANDSHAKE_BYTES: [u64; 2] = [5_600, 4_650];
 pub const HANDSHAKE_ROUND_TRIPS: u32 = 2;
 /// Delay before a lost handshake packet is first retransmitted: three times `Limits::initial_rtt`.
 /// It doubles after that.
-pub(crate) const FIRST_REPETITION: u64 = 150_000;
+pub(crate) const FIRST_RETRANSMIT: u64 = 150_000;
 /// Deadline for a dial.
 pub(crate) const DIAL_DEADLINE: u64 = 1_000_000;
 /// Bytes that a failed dial sends.
@@ -54,7 +54,7 @@ struct Peer {
     node: u32,
     used: u64,
     /// Arrival time of the oldest unacknowledged packet, or 0 if there is none.
-    owed: u64,
+    unacked_since: u64,
 }
 
 impl Wire {
@@ -66,7 +66,7 @@ impl Wire {
         to: usize,
         bytes: usize,
         reliable: bool,
-        there: bool,
+        is_reachable: bool,
     ) -> bool {
         if transport == Transport::Udp {
             self.sent += bytes as u64 + if reliable { TCP } else { UDP };
@@ -74,18 +74,18 @@ impl Wire {
         }
         self.sent += UDP + QUIC + bytes as u64;
         let (opened, peer) = self.peer(to, now);
-        let waited = now - peer.owed.min(now);
-        let ack = match peer.owed {
+        let waited = now - peer.unacked_since.min(now);
+        let ack = match peer.unacked_since {
             0 => 0,
-            _ if waited <= ACK_DELAY => ACK_ALONG,
-            _ => ACK_ALONE,
+            _ if waited <= ACK_DELAY => ACK_PIGGYBACKED,
+            _ => ACK_STANDALONE,
         };
-        peer.owed = 0;
+        peer.unacked_since = 0;
         peer.used = now;
         self.sent += ack;
         if opened {
             // The server's half of the handshake is charged in `accept`.
-            self.sent += if there {
+            self.sent += if is_reachable {
                 HANDSHAKE_BYTES[0]
             } else {
                 FAILED_DIAL
@@ -108,22 +108,26 @@ impl Wire {
         }
         let (_, peer) = self.peer(from, now);
         peer.used = now;
-        if peer.owed == 0 {
-            peer.owed = now.max(1);
+        if peer.unacked_since == 0 {
+            peer.unacked_since = now.max(1);
         } else {
             // A second packet is acknowledged immediately, as is one whose delay has expired.
-            peer.owed = if now - peer.owed > ACK_DELAY { now } else { 0 };
-            self.sent += ACK_ALONE;
+            peer.unacked_since = if now - peer.unacked_since > ACK_DELAY {
+                now
+            } else {
+                0
+            };
+            self.sent += ACK_STANDALONE;
         }
     }
 
     /// Opens a connection without charging for it.
-    pub(crate) fn stand(&mut self, to: usize, now: u64) {
+    pub(crate) fn preconnect(&mut self, to: usize, now: u64) {
         self.peer(to, now);
     }
 
     /// Drops all connections, as a restart does.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn drop_connections(&mut self) {
         self.peers.clear();
     }
 
@@ -133,7 +137,7 @@ impl Wire {
         let fresh = Peer {
             node,
             used: now,
-            owed: 0,
+            unacked_since: 0,
         };
         match at {
             Some(at) => {

@@ -1,9 +1,9 @@
 //! A seeded random number generator.
 
 #[derive(Debug, Clone)]
-pub struct Dice(u64);
+pub struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -22,7 +22,7 @@ impl Dice {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
-    pub fn happens(&mut self, probability: f64) -> bool {
+    pub fn gen_bool(&mut self, probability: f64) -> bool {
         probability > 0.0 && self.share() < probability
     }
 }

@@ -32,8 +32,8 @@ impl Endpoints {
     /// Binds both endpoints. Like all methods here, it needs a tokio runtime.
     pub fn open() -> Result<Self> {
         let ca = Ca::create(CLUSTER, SystemTime::now())?;
-        let client = door(&ca, "n1")?;
-        let server = door(&ca, SERVER)?;
+        let client = bind_endpoint(&ca, "n1")?;
+        let server = bind_endpoint(&ca, SERVER)?;
         let (sender, accepted) = mpsc::channel(1);
         let handler = move |connection: Connection| {
             let sender = sender.clone();
@@ -86,7 +86,7 @@ impl Endpoints {
         let relay = Arc::new(UdpSocket::bind(ANY_PORT).await?);
         let address = relay.local_addr()?;
         let ends = [self.client.local_addr()?, self.server.local_addr()?];
-        let relaying = tokio::spawn(carry(relay, ends, one_way));
+        let relaying = tokio::spawn(relay_packets(relay, ends, one_way));
         let begin = Instant::now();
         self.client
             .connect(address, SERVER, ALPN, WAIT_LIMIT)
@@ -97,17 +97,17 @@ impl Endpoints {
     }
 
     /// Returns the CPU time of both sides per handshake, averaged over `handshakes`.
-    pub async fn processor_time(&mut self, handshakes: u32) -> Result<Duration> {
+    pub async fn cpu_time(&mut self, handshakes: u32) -> Result<Duration> {
         let address = self.server.local_addr()?;
-        let before = processor_time()?;
+        let before = cpu_time()?;
         for _ in 0..handshakes {
             self.connect(address).await?;
         }
-        Ok((processor_time()? - before) / handshakes)
+        Ok((cpu_time()? - before) / handshakes)
     }
 }
 
-fn door(ca: &Ca, node: &str) -> Result<Endpoint> {
+fn bind_endpoint(ca: &Ca, node: &str) -> Result<Endpoint> {
     let key = NodeKey::generate()?;
     let day = Duration::from_secs(24 * 3_600);
     let csr = key.csr()?;
@@ -118,7 +118,7 @@ fn door(ca: &Ca, node: &str) -> Result<Endpoint> {
 }
 
 /// Relays packets between the two ends with a delay.
-async fn carry(relay: Arc<UdpSocket>, ends: [SocketAddr; 2], delay: Duration) {
+async fn relay_packets(relay: Arc<UdpSocket>, ends: [SocketAddr; 2], delay: Duration) {
     let mut packet = vec![0; 2_000];
     while let Ok((length, from)) = relay.recv_from(&mut packet).await {
         let relay = relay.clone();
@@ -132,7 +132,7 @@ async fn carry(relay: Arc<UdpSocket>, ends: [SocketAddr; 2], delay: Duration) {
     }
 }
 
-fn processor_time() -> Result<Duration> {
+fn cpu_time() -> Result<Duration> {
     let usage = getrusage(UsageWho::RUSAGE_SELF)?;
     let micros =
         |time: nix::sys::time::TimeVal| (time.tv_sec() * 1_000_000 + time.tv_usec()) as u64;

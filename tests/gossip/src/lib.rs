@@ -16,10 +16,12 @@ mod swarmr;
 mod world;
 
 pub use cost::{HANDSHAKE_BYTES, HANDSHAKE_ROUND_TRIPS, Transport};
-pub use dice::Dice;
+pub use dice::SeededRng;
 pub use handshake::Endpoints;
-pub use machine::{Act, Machine, Packet, Told};
+pub use machine::{Action, Machine, MemberEvent, Packet};
 pub use memberlist::Memberlist;
-pub use scenario::{Detection, Kind, Stops, crashes, idle_bytes, quantile, spreads, watch};
+pub use scenario::{
+    Detection, Pauses, Protocol, crashes, false_alarms, idle_bytes, quantile, spreads,
+};
 pub use swarmr::Swarmr;
 pub use world::{Network, Path, World};

@@ -9,13 +9,13 @@ pub trait Machine {
         now: u64,
         from: usize,
         packet: Self::Packet,
-        acts: &mut Vec<Act<Self::Packet>>,
+        actions: &mut Vec<Action<Self::Packet>>,
     );
-    fn kernel_answered(&mut self, now: u64, node: usize, acts: &mut Vec<Act<Self::Packet>>);
-    fn wake(&mut self, now: u64, acts: &mut Vec<Act<Self::Packet>>);
+    fn kernel_answered(&mut self, now: u64, node: usize, actions: &mut Vec<Action<Self::Packet>>);
+    fn wake(&mut self, now: u64, actions: &mut Vec<Action<Self::Packet>>);
     fn wake_at(&self) -> u64;
     /// Changes the node's own state, which it then disseminates.
-    fn change(&mut self, now: u64, acts: &mut Vec<Act<Self::Packet>>);
+    fn change(&mut self, now: u64, actions: &mut Vec<Action<Self::Packet>>);
 }
 
 pub trait Packet {
@@ -27,15 +27,15 @@ pub trait Packet {
 }
 
 #[derive(Debug)]
-pub enum Act<P> {
+pub enum Action<P> {
     Send { to: usize, packet: P },
     AskKernel(usize),
-    Tell(Told),
+    Notify(MemberEvent),
 }
 
 /// A change in a node's view of another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Told {
+pub enum MemberEvent {
     Suspect(usize),
     Dead(usize),
     Alive(usize),

@@ -1,8 +1,8 @@
 //! The measured scenarios, for either implementation.
 
 use crate::cost::Transport;
-use crate::dice::Dice;
-use crate::machine::{Machine, Told};
+use crate::dice::SeededRng;
+use crate::machine::{Machine, MemberEvent};
 use crate::memberlist::Memberlist;
 use crate::swarmr::Swarmr;
 use crate::world::{Network, Path, World};
@@ -10,25 +10,25 @@ use crate::world::{Network, Path, World};
 const SECOND: u64 = 1_000_000;
 
 /// A state machine from which a cluster can be built.
-pub trait Kind: Machine + Sized {
+pub trait Protocol: Machine + Sized {
     const TRANSPORT: Transport;
 
     fn cluster(count: usize, network: Network, seed: u64) -> World<Self>;
 }
 
-impl Kind for Swarmr {
+impl Protocol for Swarmr {
     const TRANSPORT: Transport = Transport::Quic;
 
     fn cluster(count: usize, network: Network, seed: u64) -> World<Self> {
-        Self::settled(count, network, seed)
+        Self::steady_cluster(count, network, seed)
     }
 }
 
-impl Kind for Memberlist {
+impl Protocol for Memberlist {
     const TRANSPORT: Transport = Transport::Udp;
 
     fn cluster(count: usize, network: Network, seed: u64) -> World<Self> {
-        Self::settled(count, network, seed)
+        Self::steady_cluster(count, network, seed)
     }
 }
 
@@ -43,7 +43,7 @@ pub struct Detection {
 }
 
 /// Crashes nodes one after another, and measures detection until `patience` after the last crash.
-pub fn crashes<M: Kind>(
+pub fn crashes<M: Protocol>(
     count: usize,
     path: impl Into<Path>,
     seed: u64,
@@ -52,24 +52,23 @@ pub fn crashes<M: Kind>(
     time_limit: u64,
 ) -> Vec<Detection> {
     let mut world = network::<M>(count, path, seed);
-    let mut dice = Dice::new(seed ^ 0xc4a5);
+    let mut rng = SeededRng::new(seed ^ 0xc4a5);
     let mut when = Vec::new();
     while when.len() < crashed {
-        let node = dice.below(count as u64) as usize;
+        let node = rng.below(count as u64) as usize;
         if world.is_crashed(node) {
             continue;
         }
         world.crash(node);
         when.push((node, world.now));
-        world.run_for(pause / 2 + dice.below(pause.max(1)));
+        world.run_for(pause / 2 + rng.below(pause.max(1)));
     }
     world.run_for(time_limit);
     let living = (0..count).filter(|it| !world.is_crashed(*it)).count();
-    let judge = |(node, at): &(usize, u64)| {
-        let verdicts = world
-            .told
-            .iter()
-            .filter(|(_, by, told)| *told == Told::Dead(*node) && !world.is_crashed(*by));
+    let detection_of = |(node, at): &(usize, u64)| {
+        let verdicts = world.events.iter().filter(|(_, by, events)| {
+            *events == MemberEvent::Dead(*node) && !world.is_crashed(*by)
+        });
         let times: Vec<u64> = verdicts.map(|(when, ..)| when - at).collect();
         Detection {
             first: times.first().copied(),
@@ -78,12 +77,12 @@ pub fn crashes<M: Kind>(
                 .flatten(),
         }
     };
-    when.iter().map(judge).collect()
+    when.iter().map(detection_of).collect()
 }
 
 /// Measures how long each change takes to reach all nodes, in microseconds. `None` if it exceeds
 /// `patience`.
-pub fn spreads<M: Kind>(
+pub fn spreads<M: Protocol>(
     count: usize,
     path: impl Into<Path>,
     seed: u64,
@@ -91,32 +90,40 @@ pub fn spreads<M: Kind>(
     time_limit: u64,
 ) -> Vec<Option<u64>> {
     let mut world = network::<M>(count, path, seed);
-    let mut dice = Dice::new(seed ^ 0x5b3d);
+    let mut rng = SeededRng::new(seed ^ 0x5b3d);
     let spread = |_| {
-        world.told.clear();
-        let node = dice.below(count as u64) as usize;
+        world.events.clear();
+        let node = rng.below(count as u64) as usize;
         let at = world.now;
         world.change(node);
-        let mut heard = 0;
+        let mut received = 0;
         let mut seen = 0;
-        while heard < count - 1 && world.now < at + time_limit {
+        while received < count - 1 && world.now < at + time_limit {
             world.run_for(SECOND / 20);
-            let new = &world.told[seen..];
-            heard += new.iter().filter(|it| it.2 == Told::Changed(node)).count();
-            seen = world.told.len();
+            let new = &world.events[seen..];
+            received += new
+                .iter()
+                .filter(|it| it.2 == MemberEvent::Changed(node))
+                .count();
+            seen = world.events.len();
         }
         let last = world
-            .told
+            .events
             .iter()
             .rev()
-            .find(|it| it.2 == Told::Changed(node));
-        last.filter(|_| heard >= count - 1).map(|it| it.0 - at)
+            .find(|it| it.2 == MemberEvent::Changed(node));
+        last.filter(|_| received >= count - 1).map(|it| it.0 - at)
     };
     (0..changes).map(spread).collect()
 }
 
 /// Returns the bytes per second that an idle node sends.
-pub fn idle_bytes<M: Kind>(count: usize, path: impl Into<Path>, seed: u64, seconds: u64) -> f64 {
+pub fn idle_bytes<M: Protocol>(
+    count: usize,
+    path: impl Into<Path>,
+    seed: u64,
+    seconds: u64,
+) -> f64 {
     let mut world = network::<M>(count, path, seed);
     world.run_for(12 * SECOND);
     let before = world.sent();
@@ -126,7 +133,7 @@ pub fn idle_bytes<M: Kind>(count: usize, path: impl Into<Path>, seed: u64, secon
 
 /// Settings for pausing processes while their kernels keep running.
 #[derive(Debug, Clone, Copy)]
-pub struct Stops {
+pub struct Pauses {
     /// The fraction of nodes that is paused at any moment, chosen at random each time.
     pub share: f64,
     /// Minimum and maximum length of a pause, in microseconds.
@@ -134,7 +141,7 @@ pub struct Stops {
     pub longest: u64,
 }
 
-impl Stops {
+impl Pauses {
     /// Pauses `share` of the nodes for 0.5 to 5 seconds each.
     pub const fn of_share(share: f64) -> Self {
         Self {
@@ -147,26 +154,26 @@ impl Stops {
 
 /// Runs a cluster and counts how often a live node is declared dead. A node runs for at least a
 /// second between pauses.
-pub fn watch<M: Kind>(
+pub fn false_alarms<M: Protocol>(
     count: usize,
     path: impl Into<Path>,
-    stops: Stops,
+    stops: Pauses,
     seed: u64,
     seconds: u64,
 ) -> usize {
     let mut world = network::<M>(count, path, seed);
-    let mut dice = Dice::new(seed ^ 0xa11e);
-    let wanted = (count as f64 * stops.share) as usize;
+    let mut rng = SeededRng::new(seed ^ 0xa11e);
+    let paused_count = (count as f64 * stops.share) as usize;
     let mut resume_at: Vec<(u64, usize)> = Vec::new();
     let mut free_at = vec![0; count];
     let mut alarms = Alarms::default();
     let end = world.now + seconds * SECOND;
     while world.now < end {
-        while resume_at.len() < wanted {
-            let node = dice.below(count as u64) as usize;
+        while resume_at.len() < paused_count {
+            let node = rng.below(count as u64) as usize;
             if world.is_up(node) && free_at[node] <= world.now {
                 world.stop(node);
-                let pause = stops.shortest + dice.below(stops.longest - stops.shortest + 1);
+                let pause = stops.shortest + rng.below(stops.longest - stops.shortest + 1);
                 resume_at.push((world.now + pause, node));
             }
         }
@@ -194,10 +201,10 @@ struct Alarms {
 
 impl Alarms {
     fn count<M: Machine>(&mut self, world: &mut World<M>) {
-        let told = std::mem::take(&mut world.told);
+        let events = std::mem::take(&mut world.events);
         self.recent.retain(|(at, _)| world.now < at + 30 * SECOND);
-        for (at, _, told) in told {
-            if let Told::Dead(node) = told
+        for (at, _, events) in events {
+            if let MemberEvent::Dead(node) = events
                 && !world.is_crashed(node)
                 && !self.recent.iter().any(|it| it.1 == node)
             {
@@ -208,7 +215,7 @@ impl Alarms {
     }
 }
 
-fn network<M: Kind>(count: usize, path: impl Into<Path>, seed: u64) -> World<M> {
+fn network<M: Protocol>(count: usize, path: impl Into<Path>, seed: u64) -> World<M> {
     let network = Network {
         path: path.into(),
         transport: M::TRANSPORT,

@@ -7,7 +7,7 @@ use swarmr_net::gossip::{
 };
 
 use crate::dice::mix;
-use crate::machine::{Act, Machine, Packet, Told};
+use crate::machine::{Action, Machine, MemberEvent, Packet};
 use crate::world::{Network, World};
 
 #[derive(Debug)]
@@ -24,23 +24,29 @@ impl Packet for Vec<u8> {
 
 impl Swarmr {
     /// Starts a new process of the node at `now`.
-    pub fn start(node: usize, start: u64, roster: &Arc<MemberRings>, seed: u64, now: u64) -> Self {
+    pub fn start(
+        node: usize,
+        start: u64,
+        member_rings: &Arc<MemberRings>,
+        seed: u64,
+        now: u64,
+    ) -> Self {
         let now = Time::from_micros(now);
         let seed = mix(seed ^ mix(node as u64));
         let mut gossip = Gossip::new(id(node), start, seed, Timing::default(), now);
-        gossip.set_members(now, Arc::clone(roster));
+        gossip.set_members(now, Arc::clone(member_rings));
         Self { gossip, changes: 0 }
     }
 
-    pub fn roster(count: usize) -> Arc<MemberRings> {
+    pub fn member_rings(count: usize) -> Arc<MemberRings> {
         Arc::new(MemberRings::new((0..count).map(id)))
     }
 
     /// Creates a cluster in its steady state, with all nodes known and connected, and runs it for
     /// two seconds.
-    pub fn settled(count: usize, network: Network, seed: u64) -> World<Self> {
-        let roster = Self::roster(count);
-        let start = |node| Self::start(node, 0, &roster, seed, 0);
+    pub fn steady_cluster(count: usize, network: Network, seed: u64) -> World<Self> {
+        let member_rings = Self::member_rings(count);
+        let start = |node| Self::start(node, 0, &member_rings, seed, 0);
         let machines: Vec<Self> = (0..count).map(start).collect();
         let near: Vec<Vec<usize>> = machines
             .iter()
@@ -50,26 +56,26 @@ impl Swarmr {
         lossless.path.loss = 0.0;
         let mut world = World::new(machines, lossless, seed);
         for (node, near) in near.iter().enumerate() {
-            near.iter().for_each(|other| world.stand(node, *other));
+            near.iter().for_each(|other| world.preconnect(node, *other));
         }
         world.run_for(2_000_000);
         world.network = network;
         world
     }
 
-    fn acts(&mut self, acts: &mut Vec<Act<Vec<u8>>>) {
+    fn actions(&mut self, actions: &mut Vec<Action<Vec<u8>>>) {
         while let Some(output) = self.gossip.take() {
-            acts.push(match output {
-                Output::Send { to, datagram } => Act::Send {
+            actions.push(match output {
+                Output::Send { to, datagram } => Action::Send {
                     to: number(to),
                     packet: datagram,
                 },
-                Output::AskKernel { node } => Act::AskKernel(number(node)),
-                Output::Event(event) => Act::Tell(match event {
-                    Event::Suspect(node) => Told::Suspect(number(node)),
-                    Event::Dead { node, .. } => Told::Dead(number(node)),
-                    Event::Alive(node) => Told::Alive(number(node)),
-                    Event::Changed { node, .. } => Told::Changed(number(node)),
+                Output::AskKernel { node } => Action::AskKernel(number(node)),
+                Output::Event(event) => Action::Notify(match event {
+                    Event::Suspect(node) => MemberEvent::Suspect(number(node)),
+                    Event::Dead { node, .. } => MemberEvent::Dead(number(node)),
+                    Event::Alive(node) => MemberEvent::Alive(number(node)),
+                    Event::Changed { node, .. } => MemberEvent::Changed(number(node)),
                 }),
             });
         }
@@ -79,35 +85,41 @@ impl Swarmr {
 impl Machine for Swarmr {
     type Packet = Vec<u8>;
 
-    fn receive(&mut self, now: u64, from: usize, packet: Vec<u8>, acts: &mut Vec<Act<Vec<u8>>>) {
+    fn receive(
+        &mut self,
+        now: u64,
+        from: usize,
+        packet: Vec<u8>,
+        actions: &mut Vec<Action<Vec<u8>>>,
+    ) {
         self.gossip
             .receive(Time::from_micros(now), id(from), &packet);
-        self.acts(acts);
+        self.actions(actions);
     }
 
-    fn kernel_answered(&mut self, now: u64, node: usize, acts: &mut Vec<Act<Vec<u8>>>) {
+    fn kernel_answered(&mut self, now: u64, node: usize, actions: &mut Vec<Action<Vec<u8>>>) {
         self.gossip
             .kernel_answered(Time::from_micros(now), id(node));
-        self.acts(acts);
+        self.actions(actions);
     }
 
-    fn wake(&mut self, now: u64, acts: &mut Vec<Act<Vec<u8>>>) {
+    fn wake(&mut self, now: u64, actions: &mut Vec<Action<Vec<u8>>>) {
         self.gossip.wake(Time::from_micros(now));
-        self.acts(acts);
+        self.actions(actions);
     }
 
     fn wake_at(&self) -> u64 {
         self.gossip.wake_at().as_micros()
     }
 
-    fn change(&mut self, now: u64, acts: &mut Vec<Act<Vec<u8>>>) {
+    fn change(&mut self, now: u64, actions: &mut Vec<Action<Vec<u8>>>) {
         let now = Time::from_micros(now);
         self.changes += 1;
         let task = TaskId(self.changes);
         // This fails only beyond a node's limit of facts, which no scenario reaches.
         let output = self.gossip.set(now, Fact::Task(task, Phase::Serving));
         debug_assert!(output.is_ok());
-        self.acts(acts);
+        self.actions(actions);
     }
 }
 

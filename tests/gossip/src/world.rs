@@ -5,8 +5,8 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use crate::cost::{self, Transport, Wire};
-use crate::dice::Dice;
-use crate::machine::{Act, Machine, Packet, Told};
+use crate::dice::SeededRng;
+use crate::machine::{Action, Machine, MemberEvent, Packet};
 
 /// The transport protocol and the path's properties.
 #[derive(Debug, Clone)]
@@ -38,16 +38,16 @@ impl From<f64> for Path {
 pub struct World<M: Machine> {
     pub now: u64,
     pub network: Network,
-    /// The view changes as (time, observer, change), recorded if `keep_told` is set.
-    pub told: Vec<(u64, usize, Told)>,
-    pub keep_told: bool,
+    /// The view changes as (time, observer, change), recorded if `record_events` is set.
+    pub events: Vec<(u64, usize, MemberEvent)>,
+    pub record_events: bool,
     nodes: Vec<Node<M>>,
-    queue: BinaryHeap<Due<M::Packet>>,
-    numbered: u64,
-    dice: Dice,
+    queue: BinaryHeap<ScheduledEvent<M::Packet>>,
+    last_sequence: u64,
+    dice: SeededRng,
     /// The side of the partition that each node is on.
     sides: Vec<u8>,
-    acts: Vec<Act<M::Packet>>,
+    actions: Vec<Action<M::Packet>>,
 }
 
 #[derive(Debug)]
@@ -59,7 +59,7 @@ struct Node<M: Machine> {
     wake: u64,
     /// Packets received while the node was paused, up to its socket's capacity.
     inbox: VecDeque<(usize, M::Packet)>,
-    kernel_said: Vec<usize>,
+    kernel_replies: Vec<usize>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,16 +70,16 @@ enum State {
 }
 
 #[derive(Debug)]
-struct Due<P> {
+struct ScheduledEvent<P> {
     at: u64,
     number: u64,
-    what: What<P>,
+    kind: EventKind<P>,
 }
 
 #[derive(Debug)]
-enum What<P> {
+enum EventKind<P> {
     Arrive { to: usize, from: usize, packet: P },
-    KernelSays { to: usize, about: usize },
+    KernelReply { to: usize, about: usize },
     Wake(usize),
 }
 
@@ -95,22 +95,22 @@ impl<M: Machine> World<M> {
             wire: Wire::default(),
             wake: u64::MAX,
             inbox: VecDeque::new(),
-            kernel_said: Vec::new(),
+            kernel_replies: Vec::new(),
         });
         let mut world = Self {
             now: 0,
             network,
-            told: Vec::new(),
-            keep_told: true,
+            events: Vec::new(),
+            record_events: true,
             nodes: nodes.collect(),
             queue: BinaryHeap::new(),
-            numbered: 0,
-            dice: Dice::new(seed),
+            last_sequence: 0,
+            dice: SeededRng::new(seed),
             sides: vec![0; count],
-            acts: Vec::new(),
+            actions: Vec::new(),
         };
         for node in 0..count {
-            world.input(node, |machine, now, acts| machine.wake(now, acts));
+            world.input(node, |machine, now, actions| machine.wake(now, actions));
         }
         world
     }
@@ -145,33 +145,33 @@ impl<M: Machine> World<M> {
     }
 
     /// Connects two nodes without charging for a handshake.
-    pub fn stand(&mut self, one: usize, other: usize) {
+    pub fn preconnect(&mut self, one: usize, other: usize) {
         let now = self.now;
-        self.nodes[one].wire.stand(other, now);
-        self.nodes[other].wire.stand(one, now);
+        self.nodes[one].wire.preconnect(other, now);
+        self.nodes[other].wire.preconnect(one, now);
     }
 
     /// Applies an external input to a node's state machine.
     pub fn input(
         &mut self,
         node: usize,
-        input: impl FnOnce(&mut M, u64, &mut Vec<Act<M::Packet>>),
+        input: impl FnOnce(&mut M, u64, &mut Vec<Action<M::Packet>>),
     ) {
-        let mut acts = std::mem::take(&mut self.acts);
-        input(&mut self.nodes[node].machine, self.now, &mut acts);
-        for act in acts.drain(..) {
+        let mut actions = std::mem::take(&mut self.actions);
+        input(&mut self.nodes[node].machine, self.now, &mut actions);
+        for act in actions.drain(..) {
             self.act(node, act);
         }
-        self.acts = acts;
+        self.actions = actions;
         let wake = self.nodes[node].machine.wake_at().max(self.now);
         if wake < self.nodes[node].wake {
             self.nodes[node].wake = wake;
-            self.push(wake, What::Wake(node));
+            self.push(wake, EventKind::Wake(node));
         }
     }
 
     pub fn change(&mut self, node: usize) {
-        self.input(node, |machine, now, acts| machine.change(now, acts));
+        self.input(node, |machine, now, actions| machine.change(now, actions));
     }
 
     /// Cuts a node's power and link.
@@ -185,8 +185,8 @@ impl<M: Machine> World<M> {
         place.machine = machine;
         place.state = State::Up;
         place.wake = u64::MAX;
-        place.wire.forget();
-        self.input(node, |machine, now, acts| machine.wake(now, acts));
+        place.wire.drop_connections();
+        self.input(node, |machine, now, actions| machine.wake(now, actions));
     }
 
     /// Pauses a node's process. Its kernel keeps responding.
@@ -205,28 +205,28 @@ impl<M: Machine> World<M> {
         for (from, packet) in inbox {
             self.arrive(node, from, packet);
         }
-        for about in std::mem::take(&mut self.nodes[node].kernel_said) {
-            self.input(node, |machine, now, acts| {
-                machine.kernel_answered(now, about, acts);
+        for about in std::mem::take(&mut self.nodes[node].kernel_replies) {
+            self.input(node, |machine, now, actions| {
+                machine.kernel_answered(now, about, actions);
             });
         }
-        self.input(node, |machine, now, acts| machine.wake(now, acts));
+        self.input(node, |machine, now, actions| machine.wake(now, actions));
     }
 
     /// Partitions the network. Only nodes on the same side can reach each other.
-    pub fn divide(&mut self, side: impl Fn(usize) -> u8) {
+    pub fn partition(&mut self, side: impl Fn(usize) -> u8) {
         self.sides = (0..self.nodes.len()).map(side).collect();
     }
 
     pub fn heal(&mut self) {
-        self.divide(|_| 0);
+        self.partition(|_| 0);
     }
 
     pub fn run_until(&mut self, end: u64) {
         while self.queue.peek().is_some_and(|due| due.at <= end) {
             let Some(due) = self.queue.pop() else { break };
             self.now = due.at;
-            self.happen(due.what);
+            self.dispatch(due.kind);
         }
         self.now = end;
     }
@@ -235,29 +235,29 @@ impl<M: Machine> World<M> {
         self.run_until(self.now + time);
     }
 
-    fn happen(&mut self, what: What<M::Packet>) {
-        match what {
-            What::Arrive { to, from, packet } => match self.nodes[to].state {
+    fn dispatch(&mut self, kind: EventKind<M::Packet>) {
+        match kind {
+            EventKind::Arrive { to, from, packet } => match self.nodes[to].state {
                 State::Up => self.arrive(to, from, packet),
                 State::Stopped if self.nodes[to].inbox.len() < INBOX => {
                     self.nodes[to].inbox.push_back((from, packet));
                 }
                 State::Stopped | State::Crashed => {}
             },
-            What::KernelSays { to, about } => match self.nodes[to].state {
-                State::Up => self.input(to, |machine, now, acts| {
-                    machine.kernel_answered(now, about, acts);
+            EventKind::KernelReply { to, about } => match self.nodes[to].state {
+                State::Up => self.input(to, |machine, now, actions| {
+                    machine.kernel_answered(now, about, actions);
                 }),
-                State::Stopped => self.nodes[to].kernel_said.push(about),
+                State::Stopped => self.nodes[to].kernel_replies.push(about),
                 State::Crashed => {}
             },
-            What::Wake(node) => {
+            EventKind::Wake(node) => {
                 if self.nodes[node].wake != self.now {
                     return;
                 }
                 self.nodes[node].wake = u64::MAX;
                 if self.is_up(node) {
-                    self.input(node, |machine, now, acts| machine.wake(now, acts));
+                    self.input(node, |machine, now, actions| machine.wake(now, actions));
                 }
             }
         }
@@ -267,42 +267,42 @@ impl<M: Machine> World<M> {
         let transport = self.network.transport;
         let now = self.now;
         self.nodes[to].wire.receive(transport, now, from);
-        self.input(to, |machine, now, acts| {
-            machine.receive(now, from, packet, acts);
+        self.input(to, |machine, now, actions| {
+            machine.receive(now, from, packet, actions);
         });
     }
 
-    fn act(&mut self, node: usize, act: Act<M::Packet>) {
-        match act {
-            Act::Send { to, packet } => self.send(node, to, packet),
-            Act::AskKernel(about) => {
+    fn act(&mut self, node: usize, action: Action<M::Packet>) {
+        match action {
+            Action::Send { to, packet } => self.send(node, to, packet),
+            Action::AskKernel(about) => {
                 self.nodes[node].wire.sent += cost::KERNEL_PACKET;
-                let answers = self.reach(node, about) && !self.is_crashed(about);
+                let answers = self.is_reachable(node, about) && !self.is_crashed(about);
                 if answers && !self.lost() {
                     self.nodes[about].wire.sent += cost::KERNEL_PACKET;
                     if !self.lost() {
                         let at = self.now + self.latency() + self.latency();
-                        self.push(at, What::KernelSays { to: node, about });
+                        self.push(at, EventKind::KernelReply { to: node, about });
                     }
                 }
             }
-            Act::Tell(told) => {
-                if self.keep_told {
-                    self.told.push((self.now, node, told));
+            Action::Notify(events) => {
+                if self.record_events {
+                    self.events.push((self.now, node, events));
                 }
             }
         }
     }
 
     fn send(&mut self, from: usize, to: usize, packet: M::Packet) {
-        let there = self.reach(from, to) && !self.is_crashed(to);
+        let is_deliverable = self.is_reachable(from, to) && !self.is_crashed(to);
         let transport = self.network.transport;
         let now = self.now;
         let bytes = packet.bytes();
         let reliable = packet.reliable();
         let wire = &mut self.nodes[from].wire;
-        let opened = wire.send(transport, now, to, bytes, reliable, there);
-        if !there {
+        let opened = wire.send(transport, now, to, bytes, reliable, is_deliverable);
+        if !is_deliverable {
             return;
         }
         let mut at = now + self.latency();
@@ -321,14 +321,14 @@ impl<M: Machine> World<M> {
         } else if self.lost() {
             return;
         }
-        self.push(at, What::Arrive { to, from, packet });
+        self.push(at, EventKind::Arrive { to, from, packet });
     }
 
     /// Returns how long a handshake takes, or `None` if the dial times out.
     fn handshake(&mut self) -> Option<u64> {
         let mut time = 0;
         for _ in 0..2 * cost::HANDSHAKE_ROUND_TRIPS {
-            let mut again = cost::FIRST_REPETITION;
+            let mut again = cost::FIRST_RETRANSMIT;
             while self.lost() {
                 time += again;
                 again *= 2;
@@ -338,12 +338,12 @@ impl<M: Machine> World<M> {
         (time < cost::DIAL_DEADLINE).then_some(time)
     }
 
-    fn reach(&self, one: usize, other: usize) -> bool {
+    fn is_reachable(&self, one: usize, other: usize) -> bool {
         self.sides[one] == self.sides[other]
     }
 
     fn lost(&mut self) -> bool {
-        self.dice.happens(self.network.path.loss)
+        self.dice.gen_bool(self.network.path.loss)
     }
 
     /// Returns a one-way delay. By default it is 0.25 ms, plus an average of 0.25 ms for queueing
@@ -354,7 +354,7 @@ impl<M: Machine> World<M> {
             return measured[self.dice.below(measured.len() as u64) as usize];
         }
         let queued = -250.0 * (1.0 - self.dice.share()).ln();
-        let slow = if self.dice.happens(0.01) {
+        let slow = if self.dice.gen_bool(0.01) {
             self.dice.below(10_000)
         } else {
             0
@@ -362,33 +362,33 @@ impl<M: Machine> World<M> {
         250 + queued as u64 + slow
     }
 
-    fn push(&mut self, at: u64, what: What<M::Packet>) {
-        self.numbered += 1;
-        self.queue.push(Due {
+    fn push(&mut self, at: u64, kind: EventKind<M::Packet>) {
+        self.last_sequence += 1;
+        self.queue.push(ScheduledEvent {
             at: at.max(self.now),
-            number: self.numbered,
-            what,
+            number: self.last_sequence,
+            kind,
         });
     }
 }
 
-impl<P> Ord for Due<P> {
+impl<P> Ord for ScheduledEvent<P> {
     /// Reversed, so that the earliest event is the greatest.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))
     }
 }
 
-impl<P> PartialOrd for Due<P> {
+impl<P> PartialOrd for ScheduledEvent<P> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<P> PartialEq for Due<P> {
+impl<P> PartialEq for ScheduledEvent<P> {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl<P> Eq for Due<P> {}
+impl<P> Eq for ScheduledEvent<P> {}

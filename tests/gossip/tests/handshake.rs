@@ -5,7 +5,7 @@ use std::time::Duration;
 use gossipsim::{Endpoints, HANDSHAKE_BYTES, HANDSHAKE_ROUND_TRIPS};
 
 #[tokio::test]
-async fn a_handshake_has_as_many_bytes_as_the_simulation_charges() {
+async fn real_handshake_size_matches_simulation() {
     let bytes = Endpoints::open().unwrap().bytes().await.unwrap();
     for (measured, charged) in bytes.into_iter().zip(HANDSHAKE_BYTES) {
         assert!(

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use gossipsim::{
-    Kind, Machine as _, Network, Stops, Swarmr, Told, Transport, World, crashes, idle_bytes,
-    spreads, watch,
+    Machine as _, MemberEvent, Network, Pauses, Protocol, Swarmr, Transport, World, crashes,
+    false_alarms, idle_bytes, spreads,
 };
 use swarmr_net::gossip::{Gossip, MemberRings, MemberState, NodeId, Output, Time, Timing};
 
@@ -27,13 +27,15 @@ fn views(world: &World<Swarmr>) -> usize {
     views.collect::<BTreeSet<u64>>().len()
 }
 
-fn dead(world: &World<Swarmr>) -> Vec<(u64, usize, Told)> {
-    let told = world.told.iter().copied();
-    told.filter(|it| matches!(it.2, Told::Dead(_))).collect()
+fn dead(world: &World<Swarmr>) -> Vec<(u64, usize, MemberEvent)> {
+    let events = world.events.iter().copied();
+    events
+        .filter(|it| matches!(it.2, MemberEvent::Dead(_)))
+        .collect()
 }
 
 #[test]
-fn every_crash_is_known_to_all_soon() {
+fn all_nodes_detect_crashes_within_time_limit() {
     for (loss, seed) in [(0.0, 1), (0.0, 2), (0.05, 3), (0.05, 4), (0.2, 5)] {
         let found = crashes::<Swarmr>(120, loss, seed, 8, SECOND, 6 * SECOND);
         for detection in found {
@@ -50,11 +52,11 @@ fn every_crash_is_known_to_all_soon() {
 }
 
 #[test]
-fn loss_and_stops_raise_no_false_alarm() {
+fn packet_loss_and_pauses_raise_no_false_alarm() {
     for (loss, stopped) in [(0.0, 0.0), (0.05, 0.0), (0.2, 0.0), (0.0, 0.1), (0.05, 0.1)] {
         for seed in 1..=2 {
-            let stops = Stops::of_share(stopped);
-            let alarms = watch::<Swarmr>(100, loss, stops, seed, 15);
+            let stops = Pauses::of_share(stopped);
+            let alarms = false_alarms::<Swarmr>(100, loss, stops, seed, 15);
             assert_eq!(alarms, 0, "{loss} loss, {stopped} stopped, seed {seed}");
         }
     }
@@ -62,22 +64,22 @@ fn loss_and_stops_raise_no_false_alarm() {
 
 /// Simulates minutes by default; `scripts/nightly` sets an hour.
 #[test]
-fn stops_of_two_seconds_while_a_fifth_of_all_is_lost_raise_no_false_alarm() {
+fn two_second_pauses_with_20_percent_loss_raise_no_false_alarm() {
     let seconds = std::env::var("SWARMR_TEST_GOSSIP_SECONDS");
     let seconds = seconds.map_or(60, |it| it.parse().expect("a number of seconds"));
-    let stops = Stops {
+    let stops = Pauses {
         share: 0.1,
         shortest: 2 * SECOND,
         longest: 2 * SECOND,
     };
     for (count, seed) in [(10, 1), (10, 2), (30, 3), (60, 4)] {
-        let alarms = watch::<Swarmr>(count, 0.2, stops, seed, seconds);
+        let alarms = false_alarms::<Swarmr>(count, 0.2, stops, seed, seconds);
         assert_eq!(alarms, 0, "{count} nodes, seed {seed}");
     }
 }
 
 #[test]
-fn after_a_moment_in_which_all_stood_still_crashes_are_found_as_soon_as_ever() {
+fn cluster_wide_pause_does_not_slow_later_crash_detection() {
     let seeds = 1..=20;
     let times = seeds.clone().map(|seed| {
         let mut world = cluster(30, 0.0, seed);
@@ -85,7 +87,7 @@ fn after_a_moment_in_which_all_stood_still_crashes_are_found_as_soon_as_ever() {
         world.run_for(SECOND / 5);
         (0..30).for_each(|node| world.resume(node));
         world.run_for(3 * SECOND + seed * SECOND / 40);
-        world.told.clear();
+        world.events.clear();
         let at = world.now;
         world.crash(7);
         world.run_for(3 * SECOND);
@@ -101,24 +103,32 @@ fn after_a_moment_in_which_all_stood_still_crashes_are_found_as_soon_as_ever() {
 /// A node can have its own reason to doubt another, such as a manager that has lost its leader.
 #[test]
 fn doubted_node_is_probed_at_once_and_survives_if_alive() {
-    let roster = Swarmr::roster(60);
+    let member_rings = Swarmr::member_rings(60);
     let seven = |id: &&NodeId| id.0 as u64 == 7;
-    let seven = *roster.members().iter().find(seven).expect("it is a member");
+    let seven = *member_rings
+        .members()
+        .iter()
+        .find(seven)
+        .expect("it is a member");
     for by in (10..60).step_by(10) {
         for crashes in [false, true] {
             let mut world = cluster(60, 0.0, by as u64);
-            world.told.clear();
+            world.events.clear();
             if crashes {
                 world.crash(7);
             }
             world.run_for(SECOND / 10);
-            world.input(by, |machine, now, acts| {
+            world.input(by, |machine, now, actions| {
                 machine.gossip.doubt(Time::from_micros(now), seven);
-                machine.wake(now, acts);
+                machine.wake(now, actions);
             });
             world.run_for(SECOND / 2);
-            let given_up = dead(&world).len();
-            assert_eq!(given_up, if crashes { 59 } else { 0 }, "suspected by {by}");
+            let dead_verdicts = dead(&world).len();
+            assert_eq!(
+                dead_verdicts,
+                if crashes { 59 } else { 0 },
+                "suspected by {by}"
+            );
         }
     }
 }
@@ -127,24 +137,24 @@ fn doubted_node_is_probed_at_once_and_survives_if_alive() {
 fn paused_node_is_suspected_and_refutes() {
     for seed in 1..=3 {
         let mut world = cluster(60, 0.01, seed);
-        world.told.clear();
+        world.events.clear();
         world.stop(7);
         world.run_for(3 * SECOND);
-        let suspected = |it: &&(u64, usize, Told)| it.2 == Told::Suspect(7);
-        assert!(world.told.iter().filter(suspected).count() >= 59);
+        let suspected = |it: &&(u64, usize, MemberEvent)| it.2 == MemberEvent::Suspect(7);
+        assert!(world.events.iter().filter(suspected).count() >= 59);
         world.resume(7);
         world.run_for(2 * SECOND);
         assert_eq!(dead(&world), []);
-        let alive = |it: &&(u64, usize, Told)| it.2 == Told::Alive(7);
-        assert!(world.told.iter().filter(alive).count() >= 59);
+        let alive = |it: &&(u64, usize, MemberEvent)| it.2 == MemberEvent::Alive(7);
+        assert!(world.events.iter().filter(alive).count() >= 59);
         assert_eq!(views(&world), 1);
     }
 }
 
 #[test]
-fn a_process_that_stays_stopped_is_given_five_seconds_and_no_more_than_eight() {
+fn paused_node_is_declared_dead_after_five_to_eight_seconds() {
     let mut world = cluster(60, 0.0, 1);
-    world.told.clear();
+    world.events.clear();
     let at = world.now;
     world.stop(7);
     world.run_for(9 * SECOND);
@@ -157,20 +167,20 @@ fn a_process_that_stays_stopped_is_given_five_seconds_and_no_more_than_eight() {
 }
 
 #[test]
-fn the_halves_of_a_divided_network_find_each_other() {
+fn membership_converges_after_partition_heals() {
     for seed in 1..=2 {
         let mut world = cluster(60, 0.01, seed);
-        world.divide(|node| (node % 2) as u8);
+        world.partition(|node| (node % 2) as u8);
         world.run_for(25 * SECOND);
-        let beliefs = views(&world);
-        assert!(beliefs >= 2, "no node detected it");
-        world.told.clear();
+        let view_count = views(&world);
+        assert!(view_count >= 2, "no node detected it");
+        world.events.clear();
         world.heal();
         world.run_for(15 * SECOND);
         assert_eq!(views(&world), 1, "seed {seed}");
         for node in living(&world) {
             let gossip = &world.machine(node).gossip;
-            for id in Swarmr::roster(60).members() {
+            for id in Swarmr::member_rings(60).members() {
                 assert_eq!(
                     gossip.standing(*id),
                     Some(MemberState::Alive),
@@ -182,16 +192,19 @@ fn the_halves_of_a_divided_network_find_each_other() {
 }
 
 #[test]
-fn a_node_that_starts_again_is_met_again() {
-    let roster = Swarmr::roster(60);
+fn restarted_node_is_seen_alive_by_all() {
+    let member_rings = Swarmr::member_rings(60);
     let mut world = cluster(60, 0.05, 1);
     world.crash(9);
     world.run_for(4 * SECOND);
-    world.told.clear();
+    world.events.clear();
     let now = world.now;
-    world.restart(9, Swarmr::start(9, 77, &roster, 1, now));
+    world.restart(9, Swarmr::start(9, 77, &member_rings, 1, now));
     world.run_for(5 * SECOND);
-    let alive = world.told.iter().filter(|it| it.2 == Told::Alive(9));
+    let alive = world
+        .events
+        .iter()
+        .filter(|it| it.2 == MemberEvent::Alive(9));
     assert_eq!(alive.count(), 59);
     assert_eq!(views(&world), 1);
 }
@@ -211,7 +224,7 @@ fn changes_reach_all_nodes_quickly_even_under_heavy_loss() {
 }
 
 #[test]
-fn idleness_costs_the_same_in_clusters_of_every_size() {
+fn idle_bandwidth_is_independent_of_cluster_size() {
     let [small, large] = [50, 200].map(|count| idle_bytes::<Swarmr>(count, 0.0, 1, 5));
     assert!(
         small < 2_000.0 && large < 2_000.0,
@@ -227,7 +240,7 @@ fn the_same_seed_gives_the_same_run() {
         world.crash(3);
         world.stop(4);
         world.run_for(4 * SECOND);
-        (world.sent(), world.told)
+        (world.sent(), world.events)
     };
     assert_eq!(run(1), run(1));
     assert_ne!(run(1), run(2));
@@ -239,14 +252,14 @@ fn nodes_outside_the_cluster_are_ignored() {
     let members = [1, 2, 3].map(NodeId);
     let all = Arc::new(MemberRings::new(members.into_iter().chain([NodeId(66)])));
     let now = Time::from_micros(SECOND);
-    let mut stranger = Gossip::new(NodeId(66), 9, 9, Timing::default(), now);
-    stranger.set_members(now, all);
+    let mut outsider = Gossip::new(NodeId(66), 9, 9, Timing::default(), now);
+    outsider.set_members(now, all);
     let mut node = Gossip::new(NodeId(1), 0, 1, Timing::default(), now);
     node.set_members(now, Arc::new(MemberRings::new(members)));
     drain(&mut node);
     let view = node.view();
     let mut text = 0;
-    for output in drain(&mut stranger) {
+    for output in drain(&mut outsider) {
         if let Output::Send { datagram, .. } = output {
             text += 1;
             node.receive(now, NodeId(66), &datagram);

@@ -16,11 +16,11 @@ mod value;
 
 use search::Search;
 
-pub use unexplained::Unexplained;
+pub use unexplained::NotLinearizable;
 
 /// A client's request and its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Act {
+pub enum Action {
     Write(u64),
     /// `None` before anything was written.
     Read(Option<u64>),
@@ -42,17 +42,17 @@ pub struct Operation {
     pub began: u64,
     /// `None` if the outcome is unknown: the operation may take effect at any later time, or never.
     pub ended: Option<u64>,
-    pub act: Act,
+    pub act: Action,
 }
 
 /// Checks that the operations on one initially empty register are linearizable.
 ///
 /// # Errors
 /// Returns the operations that cannot be linearized, taken from the order that gets furthest.
-pub fn check(register: &[Operation]) -> Result<(), Unexplained> {
+pub fn check(register: &[Operation]) -> Result<(), NotLinearizable> {
     let (steps, values) = step::steps(&settle::settled(register));
     let search = Search::new(steps, values.len());
-    search.run().map_err(|end| Unexplained {
+    search.run().map_err(|end| NotLinearizable {
         held: values[end.held],
         operations: end.operations.iter().map(|at| register[*at]).collect(),
     })

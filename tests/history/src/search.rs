@@ -3,13 +3,13 @@
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use crate::step::{NOTHING, Needs, Step};
+use crate::step::{NOTHING, Precondition, Step};
 use crate::timeline::Timeline;
 use crate::value::Value;
 
 /// Maximum number of memoized configurations. The cache is then cleared, which costs time but does
 /// not change the result.
-const REMEMBERED: usize = 1 << 20;
+const MAX_MEMOIZED: usize = 1 << 20;
 
 /// A partial linearization and the operations that are not placed yet.
 #[derive(Debug)]
@@ -26,8 +26,8 @@ pub(crate) struct Search {
     /// The tail of the partial order that can still be backtracked.
     order: Vec<Placed>,
     /// A hash of the set of placed operations: the XOR of their marks.
-    sum: u128,
-    marks: Vec<u128>,
+    placed_hash: u128,
+    hashes: Vec<u128>,
     seen: HashSet<(u128, usize)>,
     furthest: DeadEnd,
 }
@@ -50,16 +50,16 @@ pub(crate) struct DeadEnd {
 }
 
 /// The order in which operations are tried: completed ones first, then by invocation time.
-type Turn = (bool, usize);
+type TryOrder = (bool, usize);
 
-const FIRST: Turn = (false, 0);
+const FIRST: TryOrder = (false, 0);
 
 impl Search {
     /// `values` is the number of distinct values.
     pub(crate) fn new(steps: Vec<Step>, values: usize) -> Self {
         let mut known = vec![false; values];
         for step in &steps {
-            if let Needs::This(value) | Needs::Another(value) = step.needs {
+            if let Precondition::This(value) | Precondition::Another(value) = step.needs {
                 known[value] = true;
             }
         }
@@ -70,8 +70,8 @@ impl Search {
             held: NOTHING,
             missing: 0,
             order: Vec::new(),
-            sum: 0,
-            marks: (0..steps.len()).map(mark).collect(),
+            placed_hash: 0,
+            hashes: (0..steps.len()).map(operation_hash).collect(),
             seen: HashSet::new(),
             furthest: DeadEnd::default(),
             steps,
@@ -83,14 +83,14 @@ impl Search {
     }
 
     pub(crate) fn run(mut self) -> Result<(), DeadEnd> {
-        self.place_observers();
+        self.place_read_only();
         let mut tried = FIRST;
         while self.missing > 0 {
             if let Some(operation) = self.next_change(tried) {
                 self.place(operation);
-                self.place_observers();
+                self.place_read_only();
                 if self.is_new() {
-                    if self.is_as_good_as_any() {
+                    if self.can_drop_backtracking() {
                         self.order.clear();
                         self.seen.clear();
                     }
@@ -100,8 +100,8 @@ impl Search {
             } else {
                 self.note_dead_end();
             }
-            match self.take_back() {
-                Some(operation) => tried = self.turn(operation),
+            match self.backtrack() {
+                Some(operation) => tried = self.try_order(operation),
                 None => return Err(self.furthest),
             }
         }
@@ -110,29 +110,29 @@ impl Search {
 
     /// Places every read-only operation that fits. This is safe, because it does not affect what
     /// can follow.
-    fn place_observers(&mut self) {
-        while let Some(operation) = self.next_observer() {
+    fn place_read_only(&mut self) {
+        while let Some(operation) = self.next_read_only() {
             self.place(operation);
         }
     }
 
-    fn next_observer(&self) -> Option<usize> {
-        self.timeline.free().find(|one| {
+    fn next_read_only(&self) -> Option<usize> {
+        self.timeline.candidates().find(|one| {
             let step = &self.steps[*one];
-            step.brings.is_none() && step.fits(self.held)
+            step.writes.is_none() && step.fits(self.held)
         })
     }
 
     /// Returns the next operation to try that changes the register.
-    fn next_change(&self, tried: Turn) -> Option<usize> {
+    fn next_change(&self, tried: TryOrder) -> Option<usize> {
         self.timeline
-            .free()
-            .filter(|one| self.turn(*one) > tried && self.may_follow(*one))
-            .filter(|one| !self.has_double(*one))
-            .min_by_key(|one| self.turn(*one))
+            .candidates()
+            .filter(|one| self.try_order(*one) > tried && self.may_follow(*one))
+            .filter(|one| !self.has_earlier_equivalent(*one))
+            .min_by_key(|one| self.try_order(*one))
     }
 
-    fn turn(&self, operation: usize) -> Turn {
+    fn try_order(&self, operation: usize) -> TryOrder {
         (
             self.steps[operation].is_open(),
             self.timeline.began(operation),
@@ -142,15 +142,18 @@ impl Search {
     /// Returns whether this is a write with an unknown outcome for which an equivalent earlier one
     /// exists: one that writes the same value, or another value on which no operation depends.
     /// Trying the earlier one is enough.
-    fn has_double(&self, operation: usize) -> bool {
+    fn has_earlier_equivalent(&self, operation: usize) -> bool {
         let kind = |one: usize| {
             let step = &self.steps[one];
-            let is_asked_for = |value: &usize| self.values[*value].is_asked_for();
-            let is_optional = step.is_open() && step.needs == Needs::Anything;
-            (is_optional, step.brings.filter(is_asked_for))
+            let has_dependents = |value: &usize| self.values[*value].has_dependents();
+            let is_optional = step.is_open() && step.needs == Precondition::Anything;
+            (is_optional, step.writes.filter(has_dependents))
         };
         let own = kind(operation);
-        let mut earlier = self.timeline.free().take_while(|one| *one != operation);
+        let mut earlier = self
+            .timeline
+            .candidates()
+            .take_while(|one| *one != operation);
         own.0 && earlier.any(|one| kind(one) == own)
     }
 
@@ -158,16 +161,16 @@ impl Search {
     /// operations must read.
     fn may_follow(&self, operation: usize) -> bool {
         let step = &self.steps[operation];
-        let Some(value) = step.brings.filter(|_| step.fits(self.held)) else {
+        let Some(value) = step.writes.filter(|_| step.fits(self.held)) else {
             return false;
         };
         let held = &self.values[self.held];
         // Its only use would be to overwrite a value that another operation must not find.
-        if step.is_open() && !self.values[value].is_asked_for() && held.refused == 0 {
+        if step.is_open() && !self.values[value].has_dependents() && held.refused == 0 {
             return false;
         }
-        let needs_it_too = !step.is_open() && step.needs != Needs::Anything;
-        value == self.held || held.brought > 0 || held.needed == i64::from(needs_it_too)
+        let needs_it_too = !step.is_open() && step.needs != Precondition::Anything;
+        value == self.held || held.writers > 0 || held.needed == i64::from(needs_it_too)
     }
 
     fn place(&mut self, operation: usize) {
@@ -175,19 +178,19 @@ impl Search {
         self.order.push(Placed { operation, before });
         self.timeline.take(operation);
         self.count(operation, -1);
-        self.sum ^= self.marks[operation];
-        self.held = self.steps[operation].brings.unwrap_or(before);
+        self.placed_hash ^= self.hashes[operation];
+        self.held = self.steps[operation].writes.unwrap_or(before);
     }
 
     /// Undoes the last change and everything after it. Returns `None` if there is nothing to
     /// backtrack.
-    fn take_back(&mut self) -> Option<usize> {
+    fn backtrack(&mut self) -> Option<usize> {
         while let Some(Placed { operation, before }) = self.order.pop() {
-            self.timeline.put_back(operation);
+            self.timeline.restore(operation);
             self.count(operation, 1);
-            self.sum ^= self.marks[operation];
+            self.placed_hash ^= self.hashes[operation];
             self.held = before;
-            if self.steps[operation].brings.is_some() {
+            if self.steps[operation].writes.is_some() {
                 return Some(operation);
             }
         }
@@ -197,20 +200,20 @@ impl Search {
     /// Adds an operation to the counts of unplaced operations, or removes it.
     fn count(&mut self, operation: usize, by: i64) {
         let step = self.steps[operation];
-        if let Some(value) = step.brings {
-            self.values[value].brought += by;
+        if let Some(value) = step.writes {
+            self.values[value].writers += by;
         }
         match step.needs {
-            Needs::Anything => {}
-            Needs::Another(value) => self.values[value].refused += by,
-            Needs::This(value) if step.is_open() => {
-                if step.brings.is_some_and(|new| self.known[new]) {
+            Precondition::Anything => {}
+            Precondition::Another(value) => self.values[value].refused += by,
+            Precondition::This(value) if step.is_open() => {
+                if step.writes.is_some_and(|new| self.known[new]) {
                     self.values[value].perhaps_replaced += by;
                 }
             }
-            Needs::This(value) => {
+            Precondition::This(value) => {
                 self.values[value].needed += by;
-                if step.brings.is_some() {
+                if step.writes.is_some() {
                     self.values[value].replaced += by;
                 }
             }
@@ -221,10 +224,10 @@ impl Search {
     }
 
     fn is_new(&mut self) -> bool {
-        if self.seen.len() >= REMEMBERED {
+        if self.seen.len() >= MAX_MEMOIZED {
             self.seen.clear();
         }
-        self.seen.insert((self.sum, self.held))
+        self.seen.insert((self.placed_hash, self.held))
     }
 
     /// Returns whether no other order of the placed operations can be extended if this one cannot,
@@ -235,7 +238,7 @@ impl Search {
     /// before, because their values come from each other. Only an operation that must not find a
     /// value could lose the write that overwrote it. That write must then have followed one that
     /// wrote such a value, which therefore began before the write ended.
-    fn is_as_good_as_any(&self) -> bool {
+    fn can_drop_backtracking(&self) -> bool {
         let is_past = |value: usize| {
             let value = &self.values[value];
             value.needed == 0 && value.perhaps_replaced == 0
@@ -245,18 +248,18 @@ impl Search {
         }
         let mut last = 0;
         for placed in &self.order {
-            if self.steps[placed.operation].brings.is_some() {
+            if self.steps[placed.operation].writes.is_some() {
                 if !is_past(placed.before) {
                     return false;
                 }
                 last = last.max(self.timeline.ended(placed.operation));
             }
         }
-        let is_in_the_way = |value: usize| self.values[value].may_be_in_the_way();
+        let needs_overwrite = |value: usize| self.values[value].may_need_overwrite();
         !self
             .timeline
             .begun_before(last)
-            .any(|one| self.steps[one].brings.is_some_and(is_in_the_way))
+            .any(|one| self.steps[one].writes.is_some_and(needs_overwrite))
     }
 
     /// Records why the order cannot be extended here, unless another order got further.
@@ -270,16 +273,16 @@ impl Search {
         }
         // Check whether a write could unblock it, were it not for operations that must read the
         // current value.
-        let is_kept = self.timeline.free().any(|one| {
+        let is_kept = self.timeline.candidates().any(|one| {
             let step = &self.steps[one];
             let helps = |value| one == blocked || self.steps[blocked].fits(value);
-            !step.is_open() && step.fits(self.held) && step.brings.is_some_and(helps)
+            !step.is_open() && step.fits(self.held) && step.writes.is_some_and(helps)
         });
         let mut operations = vec![blocked];
         if is_kept {
             let keepers = self.timeline.begun_before(usize::MAX).filter(|one| {
                 let step = &self.steps[*one];
-                *one != blocked && !step.is_open() && step.needs == Needs::This(self.held)
+                *one != blocked && !step.is_open() && step.needs == Precondition::This(self.held)
             });
             operations.extend(keepers);
         }
@@ -292,7 +295,7 @@ impl Search {
 }
 
 /// Returns a 128-bit hash, wide enough that two sets of operations are unlikely to collide.
-fn mark(operation: usize) -> u128 {
+fn operation_hash(operation: usize) -> u128 {
     let half = |salt: u64| {
         let mut hasher = DefaultHasher::new();
         (salt, operation).hash(&mut hasher);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Act, Operation};
+use crate::{Action, Operation};
 
 /// The number of the register's initial, empty value.
 pub(crate) const NOTHING: usize = 0;
@@ -13,14 +13,14 @@ pub(crate) const NOTHING: usize = 0;
 pub(crate) struct Step {
     pub(crate) began: u64,
     pub(crate) ended: Option<u64>,
-    pub(crate) needs: Needs,
+    pub(crate) needs: Precondition,
     /// `None` if it leaves the register as it is.
-    pub(crate) brings: Option<usize>,
+    pub(crate) writes: Option<usize>,
 }
 
 /// What the register must hold when an operation takes effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub(crate) enum Precondition {
     Anything,
     This(usize),
     Another(usize),
@@ -34,9 +34,9 @@ impl Step {
 
     pub(crate) fn fits(&self, held: usize) -> bool {
         match self.needs {
-            Needs::Anything => true,
-            Needs::This(value) => value == held,
-            Needs::Another(value) => value != held,
+            Precondition::Anything => true,
+            Precondition::This(value) => value == held,
+            Precondition::Another(value) => value != held,
         }
     }
 }
@@ -53,20 +53,20 @@ pub(crate) fn steps(register: &[Operation]) -> (Vec<Step>, Vec<Option<u64>>) {
     };
     let mut steps = Vec::new();
     for operation in register {
-        let (needs, brings) = match operation.act {
-            Act::Write(value) => (Needs::Anything, Some(number(value))),
-            Act::Read(None) => (Needs::This(NOTHING), None),
-            Act::Read(Some(value)) => (Needs::This(number(value)), None),
-            Act::Replace { from, to, done } if done || operation.ended.is_none() => {
-                (Needs::This(number(from)), Some(number(to)))
+        let (needs, writes) = match operation.act {
+            Action::Write(value) => (Precondition::Anything, Some(number(value))),
+            Action::Read(None) => (Precondition::This(NOTHING), None),
+            Action::Read(Some(value)) => (Precondition::This(number(value)), None),
+            Action::Replace { from, to, done } if done || operation.ended.is_none() => {
+                (Precondition::This(number(from)), Some(number(to)))
             }
-            Act::Replace { from, .. } => (Needs::Another(number(from)), None),
+            Action::Replace { from, .. } => (Precondition::Another(number(from)), None),
         };
         steps.push(Step {
             began: operation.began,
             ended: operation.ended,
             needs,
-            brings,
+            writes,
         });
     }
     (steps, values)

@@ -31,7 +31,7 @@ impl Timeline {
         let mut timed = Vec::new();
         for (operation, step) in steps.iter().enumerate() {
             // A read with an unknown result constrains nothing.
-            if step.is_open() && step.brings.is_none() {
+            if step.is_open() && step.writes.is_none() {
                 continue;
             }
             timed.push((step.began, false, Event::Began(operation)));
@@ -45,18 +45,18 @@ impl Timeline {
         events.extend(timed.into_iter().map(|(_, _, event)| event));
         let mut began = vec![EDGE; steps.len()];
         let mut ended = vec![None; steps.len()];
-        for (place, event) in events.iter().enumerate() {
+        for (position, event) in events.iter().enumerate() {
             match *event {
                 Event::Edge => {}
-                Event::Began(operation) => began[operation] = place,
-                Event::Ended(operation) => ended[operation] = Some(place),
+                Event::Began(operation) => began[operation] = position,
+                Event::Ended(operation) => ended[operation] = Some(position),
             }
         }
         let count = events.len();
         Self {
-            next: (0..count).map(|place| (place + 1) % count).collect(),
+            next: (0..count).map(|position| (position + 1) % count).collect(),
             previous: (0..count)
-                .map(|place| (place + count - 1) % count)
+                .map(|position| (position + count - 1) % count)
                 .collect(),
             events,
             began,
@@ -75,9 +75,9 @@ impl Timeline {
     }
 
     /// Returns the operations that may come next: those invoked before any other's response.
-    pub(crate) fn free(&self) -> impl Iterator<Item = usize> {
-        self.places()
-            .map_while(move |place| match self.events[place] {
+    pub(crate) fn candidates(&self) -> impl Iterator<Item = usize> {
+        self.positions()
+            .map_while(move |position| match self.events[position] {
                 Event::Began(operation) => Some(operation),
                 Event::Edge | Event::Ended(_) => None,
             })
@@ -85,9 +85,9 @@ impl Timeline {
 
     /// Returns the operations invoked before the position `end`.
     pub(crate) fn begun_before(&self, end: usize) -> impl Iterator<Item = usize> {
-        self.places()
-            .take_while(move |place| *place < end)
-            .filter_map(move |place| match self.events[place] {
+        self.positions()
+            .take_while(move |position| *position < end)
+            .filter_map(move |position| match self.events[position] {
                 Event::Began(operation) => Some(operation),
                 Event::Edge | Event::Ended(_) => None,
             })
@@ -95,43 +95,46 @@ impl Timeline {
 
     /// Returns the operation with the earliest response.
     pub(crate) fn first_ended(&self) -> Option<usize> {
-        self.places().find_map(|place| match self.events[place] {
-            Event::Ended(operation) => Some(operation),
-            Event::Edge | Event::Began(_) => None,
-        })
+        self.positions()
+            .find_map(|position| match self.events[position] {
+                Event::Ended(operation) => Some(operation),
+                Event::Edge | Event::Began(_) => None,
+            })
     }
 
-    fn places(&self) -> impl Iterator<Item = usize> {
-        successors(Some(self.next[EDGE]), move |place| Some(self.next[*place]))
-            .take_while(|place| *place != EDGE)
+    fn positions(&self) -> impl Iterator<Item = usize> {
+        successors(Some(self.next[EDGE]), move |position| {
+            Some(self.next[*position])
+        })
+        .take_while(|position| *position != EDGE)
     }
 
     pub(crate) fn take(&mut self, operation: usize) {
         self.unlink(self.began[operation]);
-        if let Some(place) = self.ended[operation] {
-            self.unlink(place);
+        if let Some(position) = self.ended[operation] {
+            self.unlink(position);
         }
     }
 
-    pub(crate) fn put_back(&mut self, operation: usize) {
-        if let Some(place) = self.ended[operation] {
-            self.link(place);
+    pub(crate) fn restore(&mut self, operation: usize) {
+        if let Some(position) = self.ended[operation] {
+            self.link(position);
         }
         self.link(self.began[operation]);
     }
 
-    fn unlink(&mut self, place: usize) {
-        let previous = self.previous[place];
-        let next = self.next[place];
+    fn unlink(&mut self, position: usize) {
+        let previous = self.previous[position];
+        let next = self.next[position];
         self.next[previous] = next;
         self.previous[next] = previous;
     }
 
     /// Reinserts a position between the neighbours that it had when it was removed.
-    fn link(&mut self, place: usize) {
-        let previous = self.previous[place];
-        let next = self.next[place];
-        self.next[previous] = place;
-        self.previous[next] = place;
+    fn link(&mut self, position: usize) {
+        let previous = self.previous[position];
+        let next = self.next[position];
+        self.next[previous] = position;
+        self.previous[next] = position;
     }
 }

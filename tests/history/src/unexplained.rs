@@ -3,34 +3,34 @@
 use std::error::Error;
 use std::fmt::{self, Display, Formatter};
 
-use crate::{Act, Operation};
+use crate::{Action, Operation};
 
 /// Maximum number of operations listed in a message.
-const NAMED: usize = 8;
+const MAX_LISTED: usize = 8;
 
 /// Operations that cannot be linearized together.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unexplained {
+pub struct NotLinearizable {
     /// The register's value at that point, in the order that gets furthest.
     pub held: Option<u64>,
     /// The first operation cannot be placed, and the others block it.
     pub operations: Vec<Operation>,
 }
 
-impl Error for Unexplained {}
+impl Error for NotLinearizable {}
 
-impl Display for Unexplained {
+impl Display for NotLinearizable {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
         let held = Held(self.held);
         write!(
             formatter,
             "no order explains this of a register that held {held}"
         )?;
-        for (number, operation) in self.operations.iter().take(NAMED).enumerate() {
+        for (number, operation) in self.operations.iter().take(MAX_LISTED).enumerate() {
             let before = if number == 0 { ':' } else { ';' };
             write!(formatter, "{before} {operation}")?;
         }
-        match self.operations.len().saturating_sub(NAMED) {
+        match self.operations.len().saturating_sub(MAX_LISTED) {
             0 => Ok(()),
             more => write!(formatter, "; and {more} more"),
         }
@@ -41,10 +41,10 @@ impl Display for Operation {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
         write!(formatter, "client {} ", self.client)?;
         match (self.act, self.ended) {
-            (Act::Write(value), _) => write!(formatter, "wrote {value}"),
-            (Act::Read(value), Some(_)) => write!(formatter, "read {}", Held(value)),
-            (Act::Read(_), None) => formatter.write_str("read"),
-            (Act::Replace { from, to, done }, Some(_)) => {
+            (Action::Write(value), _) => write!(formatter, "wrote {value}"),
+            (Action::Read(value), Some(_)) => write!(formatter, "read {}", Held(value)),
+            (Action::Read(_), None) => formatter.write_str("read"),
+            (Action::Replace { from, to, done }, Some(_)) => {
                 let replaced = if done {
                     "replaced"
                 } else {
@@ -52,7 +52,7 @@ impl Display for Operation {
                 };
                 write!(formatter, "{replaced} {from} by {to}")
             }
-            (Act::Replace { from, to, .. }, None) => {
+            (Action::Replace { from, to, .. }, None) => {
                 write!(formatter, "tried to replace {from} by {to}")
             }
         }?;

@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Value {
     /// Operations that write it, or may.
-    pub(crate) brought: i64,
+    pub(crate) writers: i64,
     /// Operations that must find it.
     pub(crate) needed: i64,
     /// Those of the `needed` operations that replace it.
@@ -17,13 +17,13 @@ pub(crate) struct Value {
 }
 
 impl Value {
-    pub(crate) const fn is_asked_for(&self) -> bool {
+    pub(crate) const fn has_dependents(&self) -> bool {
         self.needed + self.refused + self.perhaps_replaced > 0
     }
 
     /// Returns whether the register may yet hold this value, with an operation then relying on a
     /// plain write to overwrite it.
-    pub(crate) const fn may_be_in_the_way(&self) -> bool {
-        self.refused > 0 && self.brought > self.replaced
+    pub(crate) const fn may_need_overwrite(&self) -> bool {
+        self.refused > 0 && self.writers > self.replaced
     }
 }

@@ -33,23 +33,23 @@ pub fn bench<O>(
 }
 
 /// Fails unless the program to measure exists.
-pub fn needs_program(swarmr: &Path) -> Result<()> {
-    let is_there = swarmr.is_file();
-    ensure!(is_there, "--swarmr FILE is needed: the program to measure");
+pub fn require_program(swarmr: &Path) -> Result<()> {
+    let exists = swarmr.is_file();
+    ensure!(exists, "--swarmr FILE is needed: the program to measure");
     Ok(())
 }
 
 /// An iterator over the command-line arguments, with helpers for option values.
 #[derive(Debug)]
-pub struct Words(env::Args);
+pub struct ArgParser(env::Args);
 
-impl Words {
+impl ArgParser {
     #[must_use]
-    pub fn given() -> Self {
-        let mut words = env::args();
+    pub fn from_env() -> Self {
+        let mut args = env::args();
         // The program's own name.
-        words.next();
-        Self(words)
+        args.next();
+        Self(args)
     }
 
     pub fn value(&mut self, option: &str) -> Result<String> {
@@ -71,7 +71,7 @@ impl Words {
     }
 }
 
-impl Iterator for Words {
+impl Iterator for ArgParser {
     type Item = String;
 
     fn next(&mut self) -> Option<String> {

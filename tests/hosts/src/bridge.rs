@@ -58,7 +58,7 @@ impl Bridge {
                 bridge.ip(&format!(
                     "link set {device} mtu 1499; ip link set {device} mtu 1500; \
                      ip addr add {}/64 dev {device} nodad",
-                    beside(router)
+                    ipv6_for(router)
                 ))?;
             }
         }
@@ -80,14 +80,14 @@ impl Bridge {
             device(address)
         ))?;
         let router = gateway(address);
-        let address6 = beside(address);
+        let address6 = ipv6_for(address);
         let mut script = format!(
             "ip link set lo up; ip addr add {address}/24 dev eth0; \
              ip addr add {address6}/64 dev eth0 nodad; ip link set eth0 up; \
              ip route add default via {router}"
         );
         if self.topology == Topology::Routed {
-            script += &format!("; ip -6 route add default via {}", beside(router));
+            script += &format!("; ip -6 route add default via {}", ipv6_for(router));
         }
         Output::of(to.enter().args(["bash", "-ec", &script]))?
             .ok()
@@ -147,7 +147,7 @@ fn mac(address: Ipv4Addr) -> String {
 }
 
 /// Returns the IPv6 address that corresponds to an IPv4 address.
-pub(crate) fn beside(address: Ipv4Addr) -> Ipv6Addr {
+pub(crate) fn ipv6_for(address: Ipv4Addr) -> Ipv6Addr {
     let [_, _, subnet, last] = address.octets().map(u16::from);
     Ipv6Addr::new(0xfd53, 0, 0, subnet, 0, 0, 0, last)
 }
@@ -169,12 +169,12 @@ impl Client {
     }
 
     /// Creates a client on an existing bridge in the network namespace `space`.
-    pub(crate) fn on(space: &str, bridge: &str, address: Ipv4Addr) -> Result<Self> {
+    pub(crate) fn on(netns: &str, bridge: &str, address: Ipv4Addr) -> Result<Self> {
         let namespace = Namespace::network()?;
         let mut plug = Command::new("bash");
         plug.arg("-ec").arg(format!(
-            "ip -n {space} link add client type veth peer name eth0 netns {}; \
-             ip -n {space} link set client master {bridge} up",
+            "ip -n {netns} link add client type veth peer name eth0 netns {}; \
+             ip -n {netns} link set client master {bridge} up",
             namespace.pid()
         ));
         Output::of(&mut plug)?.ok()?;
@@ -195,7 +195,7 @@ impl Client {
     /// Returns the IPv6 address that servers should see.
     #[must_use]
     pub fn address6(&self) -> Ipv6Addr {
-        beside(self.address)
+        ipv6_for(self.address)
     }
 
     /// Sends one GET request on a new connection.

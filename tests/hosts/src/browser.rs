@@ -31,7 +31,7 @@ pub struct Browser {
 struct Driver {
     process: Child,
     /// Kept open, so that the driver can continue writing to it.
-    said: BufReader<ChildStdout>,
+    stdout: BufReader<ChildStdout>,
     port: u16,
 }
 
@@ -40,7 +40,7 @@ impl Browser {
     pub const ENTER: &str = "\u{e007}";
 
     /// Opens a window with a fresh profile. `logs` names the logs to record, which slows each page
-    /// down: `browser` for [`Self::complaints`], and `performance` for [`Self::asked_for`].
+    /// down: `browser` for [`Self::console_errors`], and `performance` for [`Self::requested_urls`].
     pub fn open(logs: &[&str]) -> Result<Self> {
         let driver = Driver::start()?;
         let profile = tempfile::tempdir()?;
@@ -51,13 +51,13 @@ impl Browser {
         ]});
         let logs = logs.iter().map(|log| ((*log).to_owned(), json!("ALL")));
         let logs: Map<String, Value> = logs.collect();
-        let wanted = json!({"capabilities": {"alwaysMatch": {
+        let capabilities = json!({"capabilities": {"alwaysMatch": {
             // The server uses the cluster's own root, which no browser trusts.
             "acceptInsecureCerts": true,
             "goog:chromeOptions": options,
             "goog:loggingPrefs": logs,
         }}});
-        let opened = driver.send("POST", "/session", &wanted)?;
+        let opened = driver.send("POST", "/session", &capabilities)?;
         let id = opened["sessionId"].as_str().context("no session")?;
         Ok(Self {
             session: format!("/session/{id}"),
@@ -68,24 +68,24 @@ impl Browser {
 
     /// Signs in to a manager's web UI with a login link of that scheme (`http://`). Returns the
     /// UI's base URL.
-    pub fn enter(&self, manager: &LocalNode, scheme: &str) -> Result<String> {
+    pub fn sign_in(&self, manager: &LocalNode, scheme: &str) -> Result<String> {
         let links = manager.swarmr(&["page"])?.ok()?;
         let link = links.lines().find(|link| link.starts_with(scheme));
         let link = link.with_context(|| format!("no {scheme} among {links}"))?;
-        self.go(link)?;
+        self.goto(link)?;
         // The button has the focus.
         self.press(Self::ENTER)?;
-        self.shows("Signed in as admin")?;
+        self.wait_for_text("Signed in as admin")?;
         let (base, _) = link.split_once("/login").context("an odd link")?;
         Ok(base.to_owned())
     }
 
-    pub fn go(&self, url: &str) -> Result<()> {
+    pub fn goto(&self, url: &str) -> Result<()> {
         self.post("/url", &json!({"url": url})).map(drop)
     }
 
     /// Waits until `text` is on the page.
-    pub fn shows(&self, text: &str) -> Result<()> {
+    pub fn wait_for_text(&self, text: &str) -> Result<()> {
         eventually(&format!("{text:?} is seen"), WAIT_LIMIT, || {
             let page = self.run("return document.body.innerText")?;
             let page = page.as_str().unwrap_or_default();
@@ -101,14 +101,14 @@ impl Browser {
 
     /// Runs an asynchronous script and returns the value that it passes to its only argument, a
     /// callback.
-    pub fn run_to_answer(&self, script: &str) -> Result<Value> {
+    pub fn run_async(&self, script: &str) -> Result<Value> {
         self.post("/execute/async", &json!({"script": script, "args": []}))
     }
 
     /// Disables the cache, so that every page loads all its files as on a first visit.
-    pub fn keep_no_files(&self) -> Result<()> {
-        self.develop("Network.enable", &json!({}))?;
-        self.develop("Network.setCacheDisabled", &json!({"cacheDisabled": true}))
+    pub fn disable_cache(&self) -> Result<()> {
+        self.execute_cdp("Network.enable", &json!({}))?;
+        self.execute_cdp("Network.setCacheDisabled", &json!({"cacheDisabled": true}))
     }
 
     /// Presses keys in sequence.
@@ -123,9 +123,9 @@ impl Browser {
     }
 
     /// Sets the preferred colour scheme to `dark` or `light`.
-    pub fn prefer(&self, scheme: &str) -> Result<()> {
+    pub fn set_color_scheme(&self, scheme: &str) -> Result<()> {
         let feature = json!({"name": "prefers-color-scheme", "value": scheme});
-        self.develop(
+        self.execute_cdp(
             "Emulation.setEmulatedMedia",
             &json!({"features": [feature]}),
         )
@@ -135,7 +135,7 @@ impl Browser {
     pub fn resize(&self, width: u32, height: u32) -> Result<()> {
         let size =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
-        self.develop("Emulation.setDeviceMetricsOverride", &size)
+        self.execute_cdp("Emulation.setDeviceMetricsOverride", &size)
     }
 
     /// Returns a screenshot as a base64-encoded PNG.
@@ -146,17 +146,17 @@ impl Browser {
     }
 
     /// Returns the console's errors and warnings since the last call.
-    pub fn complaints(&self) -> Result<Vec<String>> {
+    pub fn console_errors(&self) -> Result<Vec<String>> {
         let log = self.log("browser")?;
-        let complaints = log.iter().filter(|entry| {
+        let console_errors = log.iter().filter(|entry| {
             let level = entry["level"].as_str().unwrap_or_default();
             matches!(level, "SEVERE" | "WARNING")
         });
-        Ok(complaints.map(|it| it["message"].to_string()).collect())
+        Ok(console_errors.map(|it| it["message"].to_string()).collect())
     }
 
     /// Returns the URLs that pages have requested since the last call.
-    pub fn asked_for(&self) -> Result<Vec<String>> {
+    pub fn requested_urls(&self) -> Result<Vec<String>> {
         let log = self.log("performance")?;
         let mut asked = Vec::new();
         for entry in log {
@@ -175,7 +175,7 @@ impl Browser {
         Ok(log.as_array().context("no log")?.clone())
     }
 
-    fn develop(&self, command: &str, parameters: &Value) -> Result<()> {
+    fn execute_cdp(&self, command: &str, parameters: &Value) -> Result<()> {
         let asked = json!({"cmd": command, "params": parameters});
         self.post("/goog/cdp/execute", &asked).map(drop)
     }
@@ -207,13 +207,13 @@ impl Driver {
         let output = process.stdout.take().context("no output")?;
         let mut driver = Self {
             process,
-            said: BufReader::new(output),
+            stdout: BufReader::new(output),
             port: 0,
         };
         let mut line = String::new();
         while driver.port == 0 {
             line.clear();
-            let length = driver.said.read_line(&mut line)?;
+            let length = driver.stdout.read_line(&mut line)?;
             ensure!(length > 0, "chromedriver exited immediately");
             let port = line.split_once("successfully on port ");
             let port = port.map(|(_, port)| port.trim().trim_end_matches('.'));
@@ -232,8 +232,8 @@ impl Driver {
         };
         let mut connection = Connection::new(stream, &host);
         let reply = connection.send(method, path, "application/json", body.as_bytes())?;
-        let answer = reply.json().with_context(|| format!("{method} {path}"))?;
-        Ok(answer["value"].clone())
+        let response = reply.json().with_context(|| format!("{method} {path}"))?;
+        Ok(response["value"].clone())
     }
 }
 

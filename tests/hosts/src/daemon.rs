@@ -12,7 +12,7 @@ use crate::host::Host;
 use crate::http::Api;
 use crate::images::IMAGE_WEB_1;
 use crate::output::Output;
-use crate::packages::unpacked;
+use crate::packages::unpack_package;
 use crate::process::Process;
 use crate::wait::eventually;
 
@@ -24,19 +24,19 @@ pub const WEB_PORT: u16 = 8080;
 
 impl Host {
     /// Starts `swarmr daemon` with the additional arguments `words` and waits until it responds.
-    pub fn start_daemon(&self, words: &[&str]) -> Result<()> {
-        self.start_daemon_with(&[], "unix:///run/docker.sock", words)
+    pub fn start_daemon(&self, args: &[&str]) -> Result<()> {
+        self.start_daemon_with(&[], "unix:///run/docker.sock", args)
     }
 
     /// Starts the daemon with the fake engine, on a host that runs no real one.
-    pub fn start_daemon_alone(&self, words: &[&str]) -> Result<()> {
-        self.start_daemon_with(&[], "fake", words)
+    pub fn start_fake_daemon(&self, args: &[&str]) -> Result<()> {
+        self.start_daemon_with(&[], "fake", args)
     }
 
     /// Starts the daemon with the fake engine and a clock that is off by `offset`, such as `+50m`
     /// or `-50m`.
-    pub fn start_daemon_alone_at(&self, offset: &str) -> Result<()> {
-        let library = unpacked("libfaketime")?;
+    pub fn start_fake_daemon_with_clock_offset(&self, offset: &str) -> Result<()> {
+        let library = unpack_package("libfaketime")?;
         // The dynamic loader expands `$LIB` for this machine.
         let library = library.join("usr/$LIB/faketime/libfaketimeMT.so.1");
         let before = [
@@ -49,7 +49,7 @@ impl Host {
     }
 
     /// Starts the daemon, with `before` prefixed to the command.
-    fn start_daemon_with(&self, before: &[&str], engine: &str, words: &[&str]) -> Result<()> {
+    fn start_daemon_with(&self, before: &[&str], engine: &str, args: &[&str]) -> Result<()> {
         ensure!(
             self.daemon().is_none(),
             "{} has a daemon already",
@@ -63,22 +63,22 @@ impl Host {
             "--engine",
             engine,
         ];
-        let words = [before, &fixed, words].concat();
-        let words: Vec<_> = words.iter().map(|word| (*word).to_owned()).collect();
-        let process = self.launch("swarmr", &words)?;
-        self.answers_while(|| process.exists())
+        let args = [before, &fixed, args].concat();
+        let args: Vec<_> = args.iter().map(|word| (*word).to_owned()).collect();
+        let process = self.launch("swarmr", &args)?;
+        self.wait_for_daemon_while(|| process.exists())
     }
 
     /// Waits until the daemon responds, however it was started.
-    pub fn daemon_answers(&self) -> Result<()> {
-        self.answers_while(|| true)
+    pub fn wait_for_daemon(&self) -> Result<()> {
+        self.wait_for_daemon_while(|| true)
     }
 
     /// Waits until the daemon responds. Fails immediately if its process has exited.
-    fn answers_while(&self, is_there: impl Fn() -> bool) -> Result<()> {
+    fn wait_for_daemon_while(&self, is_running: impl Fn() -> bool) -> Result<()> {
         let api = self.api(SOCKET)?.within(Duration::from_secs(5));
-        let answers = eventually("swarmr answers", START_LIMIT, || {
-            if !is_there() {
+        let started = eventually("swarmr answers", START_LIMIT, || {
+            if !is_running() {
                 return Ok(false);
             }
             let reply = api.send("GET", "/_ping", "", b"")?;
@@ -86,7 +86,7 @@ impl Host {
             Ok(true)
         })
         .with_context(|| self.logs(30))?;
-        ensure!(answers, "swarmr exited immediately:\n{}", self.logs(30));
+        ensure!(started, "swarmr exited immediately:\n{}", self.logs(30));
         Ok(())
     }
 
@@ -128,16 +128,16 @@ impl Host {
     }
 
     /// Runs the `swarmr` command, which finds its daemon by the default path.
-    pub fn swarmr(&self, words: &[&str]) -> Result<Output> {
-        self.run(&[&["swarmr"], words].concat())
+    pub fn swarmr(&self, args: &[&str]) -> Result<Output> {
+        self.run(&[&["swarmr"], args].concat())
     }
 
     /// Runs the unmodified `docker` command against swarmr's socket.
-    pub fn docker_on_swarmr(&self, words: &[&str]) -> Result<Output> {
+    pub fn docker_on_swarmr(&self, args: &[&str]) -> Result<Output> {
         self.run(
             &[
                 &["docker", "--host", "unix:///run/swarmr/docker.sock"],
-                words,
+                args,
             ]
             .concat(),
         )
@@ -151,9 +151,9 @@ impl Host {
         let create = "service create --detach --no-resolve-image --name web --network app";
         let port = format!("{WEB_PORT}:80");
         let replicas = replicas.to_string();
-        let mut words: Vec<&str> = create.split(' ').collect();
-        words.extend(["--publish", &port, "--replicas", &replicas, IMAGE_WEB_1]);
-        self.docker_on_swarmr(&words)?.ok().map(drop)
+        let mut args: Vec<&str> = create.split(' ').collect();
+        args.extend(["--publish", &port, "--replicas", &replicas, IMAGE_WEB_1]);
+        self.docker_on_swarmr(&args)?.ok().map(drop)
     }
 
     /// Returns a client for swarmr's API.

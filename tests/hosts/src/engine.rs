@@ -21,15 +21,15 @@ const START_LIMIT: Duration = Duration::from_secs(90);
 /// The engine gives its containers 10 s to exit, and itself 15 s more.
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 /// Names a directory with engine programs that replace the installed ones.
-const VARIABLE: &str = "SWARMR_TEST_ENGINE";
+const ENV_VAR: &str = "SWARMR_TEST_ENGINE";
 
 /// Returns the programs in the directory that `SWARMR_TEST_ENGINE` names, by file name.
 pub(crate) fn selected_programs() -> Result<BTreeMap<String, PathBuf>> {
     let mut programs = BTreeMap::new();
-    let Some(directory) = std::env::var_os(VARIABLE).filter(|value| !value.is_empty()) else {
+    let Some(directory) = std::env::var_os(ENV_VAR).filter(|value| !value.is_empty()) else {
         return Ok(programs);
     };
-    let context = || format!("{VARIABLE}={}", directory.to_string_lossy());
+    let context = || format!("{ENV_VAR}={}", directory.to_string_lossy());
     for entry in fs::read_dir(&directory).with_context(context)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
@@ -56,7 +56,7 @@ impl Host {
             "{} has an engine already",
             self.name()
         );
-        let mut words: Vec<String> = [
+        let mut args: Vec<String> = [
             "dockerd",
             "--config-file=/run/docker/daemon.json",
             "--exec-root=/run/docker",
@@ -73,16 +73,16 @@ impl Host {
         ]
         .map(str::to_owned)
         .to_vec();
-        words.push(format!(
+        args.push(format!(
             "--data-root={}",
             self.folder().join("engine").display()
         ));
-        words.push(format!("--cgroup-parent=/{}", self.label));
+        args.push(format!("--cgroup-parent=/{}", self.label));
         if self.live_restore {
-            words.push("--live-restore".to_owned());
+            args.push("--live-restore".to_owned());
         }
         fs::write(self.path("/run/docker/daemon.json")?, config.to_string())?;
-        self.launch("engine", &words)?;
+        self.launch("engine", &args)?;
         let api = self.engine()?.within(Duration::from_secs(5));
         eventually("the engine answers", START_LIMIT, || {
             api.send("GET", "/_ping", "", b"")
@@ -142,8 +142,8 @@ impl Host {
     }
 
     /// Runs the `docker` command against the engine.
-    pub fn docker(&self, words: &[&str]) -> Result<Output> {
-        self.run(&[&["docker", "--host", "unix:///run/docker.sock"], words].concat())
+    pub fn docker(&self, args: &[&str]) -> Result<Output> {
+        self.run(&[&["docker", "--host", "unix:///run/docker.sock"], args].concat())
     }
 
     /// Returns the names of the engine's running containers, filtered by `label` (`key` or

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::bridge::{Bridge, beside, gateway};
+use crate::bridge::{Bridge, gateway, ipv6_for};
 use crate::engine::selected_programs;
 use crate::hosts::Setup;
 use crate::http::{self, Api, Reply};
@@ -85,7 +85,7 @@ impl Host {
 
     #[must_use]
     pub fn address6(&self) -> Ipv6Addr {
-        beside(self.address)
+        ipv6_for(self.address)
     }
 
     /// Returns the next hop of the host's default route.
@@ -124,7 +124,7 @@ impl Host {
         let mut namespace = machine
             .take()
             .with_context(|| format!("{} is off", self.name))?;
-        namespace.end();
+        namespace.kill_all();
         self.bridge.unplug(&self.port);
         leftovers::remove_cgroups(&self.label);
         Ok(())
@@ -152,13 +152,13 @@ impl Host {
         let millis = (delay.as_secs_f64() * 1000.0).to_string();
         let mut arguments = vec![millis, self.address.to_string()];
         arguments.extend(peers.map(|peer| peer.address.to_string()));
-        let mut words = vec!["python3", "-c", include_str!("delay.py")];
-        words.extend(arguments.iter().map(String::as_str));
-        self.run(&words)?.ok().map(drop)
+        let mut args = vec!["python3", "-c", include_str!("delay.py")];
+        args.extend(arguments.iter().map(String::as_str));
+        self.run(&args)?.ok().map(drop)
     }
 
     /// Makes the link silently drop every packet of more than `mtu` bytes.
-    pub fn narrow_link(&self, mtu: u16) -> Result<()> {
+    pub fn limit_link_mtu(&self, mtu: u16) -> Result<()> {
         self.bridge.set_port(&self.port, &format!("mtu {mtu}"))?;
         // Disable GSO, because coalesced packets would bypass the MTU check.
         self.run(&["ip", "link", "set", "eth0", "gso_max_segs", "1"])?
@@ -191,14 +191,14 @@ impl Host {
     }
 
     /// Runs a command on the host to completion. It is killed (code 137) after five minutes.
-    pub fn run(&self, words: &[&str]) -> Result<Output> {
+    pub fn run(&self, args: &[&str]) -> Result<Output> {
         let limit = COMMAND_LIMIT.as_secs().to_string();
         let mut command = self.command()?;
         command
             .args(["timeout", "--signal=KILL", &limit])
-            .args(words);
+            .args(args);
         Ok(Output {
-            command: words.join(" "),
+            command: args.join(" "),
             ..Output::of(&mut command)?
         })
     }
@@ -241,11 +241,11 @@ impl Host {
     /// Returns the processes whose command line begins with `words`. The program is compared
     /// without its directory.
     #[must_use]
-    pub fn processes_named(&self, words: &[&str]) -> Vec<Process> {
+    pub fn processes_named(&self, args: &[&str]) -> Vec<Process> {
         let mut found = self.processes();
         found.retain(|process| {
             let command = process.command();
-            command.len() >= words.len() && command.iter().zip(words).all(|(has, want)| has == want)
+            command.len() >= args.len() && command.iter().zip(args).all(|(has, want)| has == want)
         });
         found
     }
@@ -308,7 +308,7 @@ impl Host {
 
     /// Starts `words` on the host as a child of its first process, in its own session, with its
     /// output in the log `log`. Returns its directory in `/proc`, which exists as long as it runs.
-    pub fn launch(&self, log: &str, words: &[String]) -> Result<PathBuf> {
+    pub fn launch(&self, log: &str, args: &[String]) -> Result<PathBuf> {
         let mut command = self.command()?;
         command
             .args([
@@ -318,15 +318,15 @@ impl Host {
                 "launch",
             ])
             .arg(self.log_file(log))
-            .args(words);
+            .args(args);
         let pid = Output::of(&mut command)?.ok()?;
         self.path(&format!("/proc/{pid}"))
     }
 
     /// Kills everything on the host. The owner removes the files afterwards.
-    pub(crate) fn end(&self) {
+    pub(crate) fn kill_all(&self) {
         if let Some(mut namespace) = self.machine().take() {
-            namespace.end();
+            namespace.kill_all();
         }
     }
 
@@ -335,9 +335,9 @@ impl Host {
         let bin = self.folder.join("bin");
         fs::create_dir_all(&bin)?;
         fs::create_dir_all(self.folder.join("log"))?;
-        let place = |program: &Path, name: &str| -> Result<()> {
+        let install_program = |program: &Path, name: &str| -> Result<()> {
             let to = bin.join(name);
-            if setup.own_files {
+            if setup.copy_programs {
                 fs::copy(program, &to)?;
             } else {
                 symlink(program, &to)?;
@@ -345,16 +345,16 @@ impl Host {
             Ok(())
         };
         if let Some(swarmr) = &setup.swarmr {
-            place(&fs::canonicalize(swarmr)?, "swarmr")?;
+            install_program(&fs::canonicalize(swarmr)?, "swarmr")?;
         }
         let selected = selected_programs()?;
         for (name, program) in &selected {
-            place(program, name)?;
+            install_program(program, name)?;
         }
-        if setup.own_files {
+        if setup.copy_programs {
             for name in ENGINE_FILES {
                 if let Some(path) = which(name).filter(|_| !selected.contains_key(name)) {
-                    place(&path, name)?;
+                    install_program(&path, name)?;
                 }
             }
         }

@@ -33,7 +33,7 @@ pub struct Setup {
     pub live_restore: bool,
     /// Whether each host runs its own copies of the engine's and swarmr's programs, so that shared
     /// pages are not divided among hosts in memory measurements.
-    pub own_files: bool,
+    pub copy_programs: bool,
     /// `None` leaves the choice to `SWARMR_TEST_TOPOLOGY`.
     pub topology: Option<Topology>,
 }
@@ -55,7 +55,7 @@ impl Setup {
             hosts,
             swarmr: None,
             live_restore: true,
-            own_files: false,
+            copy_programs: false,
             topology: None,
         }
     }
@@ -70,7 +70,7 @@ pub struct Hosts {
     client: Client,
     bridge: Arc<Bridge>,
     claim: Claim,
-    _turn: File,
+    _lock: File,
 }
 
 impl Hosts {
@@ -96,7 +96,7 @@ impl Hosts {
             );
         }
         let topology = setup.topology.map_or_else(Topology::from_environment, Ok)?;
-        let turn = leftovers::turn()?;
+        let host_lock = leftovers::host_lock()?;
         leftovers::sweep()?;
         let mut random = [0; 1];
         File::open("/dev/urandom")?.read_exact(&mut random)?;
@@ -111,7 +111,7 @@ impl Hosts {
             client,
             bridge,
             claim,
-            _turn: turn,
+            _lock: host_lock,
         })
     }
 
@@ -204,7 +204,7 @@ impl Drop for Hosts {
             eprintln!("{}", self.logs());
         }
         for host in &self.hosts {
-            host.end();
+            host.kill_all();
         }
         // A file system may need a moment until the last mount of it is gone.
         let folder = self.claim.folder();

@@ -181,38 +181,38 @@ pub fn get(server: SocketAddr, path: &str, deadline: Duration) -> Result<Reply> 
 }
 
 /// The async version of [`get`], for many concurrent requests. The response must state its length.
-pub(crate) async fn ask(server: SocketAddr, path: &str, deadline: Duration) -> Result<Reply> {
+pub(crate) async fn fetch(server: SocketAddr, path: &str, deadline: Duration) -> Result<Reply> {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::time::timeout;
     let stream = timeout(deadline, tokio::net::TcpStream::connect(server)).await;
     let mut stream = stream.context("no connection in time")??;
     let request = head("GET", path, &server.to_string(), "text/plain", 0);
     stream.write_all(&request).await.context("send request")?;
-    let mut answer = Vec::new();
-    while !is_whole(&answer) {
+    let mut response = Vec::new();
+    while !is_complete(&response) {
         ensure!(
-            answer.len() <= BODY_LIMIT,
+            response.len() <= BODY_LIMIT,
             "answer of more than {BODY_LIMIT} bytes"
         );
-        let read = timeout(deadline, stream.read_buf(&mut answer)).await;
+        let read = timeout(deadline, stream.read_buf(&mut response)).await;
         if read.context("no answer in time")?? == 0 {
             break;
         }
     }
-    Connection::new(Cursor::new(&answer), "").receive("GET")
+    Connection::new(Cursor::new(&response), "").receive("GET")
 }
 
 /// Returns whether the body has as many bytes as `Content-Length` specifies.
 #[must_use]
-pub fn is_whole(answer: &[u8]) -> bool {
+pub fn is_complete(response: &[u8]) -> bool {
     let length = |head: &[u8]| {
         let head = String::from_utf8_lossy(head).to_ascii_lowercase();
         let mut lines = head.lines();
         let length = lines.find_map(|line| line.strip_prefix("content-length:"));
         length.and_then(|it| it.trim().parse::<usize>().ok())
     };
-    let end = answer.windows(4).position(|it| it == b"\r\n\r\n");
-    end.is_some_and(|end| length(&answer[..end]).is_some_and(|it| answer.len() >= end + 4 + it))
+    let end = response.windows(4).position(|it| it == b"\r\n\r\n");
+    end.is_some_and(|end| length(&response[..end]).is_some_and(|it| response.len() >= end + 4 + it))
 }
 
 /// A client for a Docker-compatible API on a Unix socket. Paths are given without the version.
@@ -276,8 +276,8 @@ impl Api {
     }
 
     pub fn send(&self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Reply> {
-        let answer = self.connect()?.send(method, &Self::path(path), kind, body);
-        answer.with_context(|| format!("{method} {path}"))
+        let response = self.connect()?.send(method, &Self::path(path), kind, body);
+        response.with_context(|| format!("{method} {path}"))
     }
 
     pub fn get(&self, path: &str) -> Result<Value> {
@@ -321,20 +321,20 @@ mod tests {
         }
     }
 
-    fn ask(answer: &str) -> Result<Reply> {
-        let peer = Canned(Cursor::new(answer.as_bytes().to_vec()));
+    fn fetch(response: &str) -> Result<Reply> {
+        let peer = Canned(Cursor::new(response.as_bytes().to_vec()));
         Connection::new(peer, "test").send("GET", "/", "text/plain", b"")
     }
 
     #[test]
-    fn a_body_of_known_length_is_read_to_its_end_and_no_further() {
-        let reply = ask("HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhelloHTTP/1.1").unwrap();
+    fn body_is_read_up_to_content_length() {
+        let reply = fetch("HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhelloHTTP/1.1").unwrap();
         assert_eq!((reply.status, reply.text().as_str()), (200, "hello"));
     }
 
     #[test]
-    fn a_chunked_body_is_put_together() {
-        let reply = ask(
+    fn chunked_body_is_reassembled() {
+        let reply = fetch(
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\na=1\r\n4\r\n b=2\r\n0\r\n\r\n",
         );
         let reply = reply.unwrap();
@@ -342,22 +342,22 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_whole_with_its_last_byte() {
-        let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
-        assert!(is_whole(answer));
-        assert!((0..answer.len()).all(|length| !is_whole(&answer[..length])));
+    fn response_is_complete_only_with_last_byte() {
+        let response = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
+        assert!(is_complete(response));
+        assert!((0..response.len()).all(|length| !is_complete(&response[..length])));
     }
 
     #[test]
-    fn an_answer_that_breaks_off_is_an_error() {
-        assert!(ask("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf").is_err());
-        assert!(ask("HTTP/1.1 200 OK\r\nContent-Le").is_err());
-        assert!(ask("").is_err());
+    fn truncated_response_is_an_error() {
+        assert!(fetch("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf").is_err());
+        assert!(fetch("HTTP/1.1 200 OK\r\nContent-Le").is_err());
+        assert!(fetch("").is_err());
     }
 
     #[test]
-    fn an_error_status_is_no_json() {
-        let reply = ask("HTTP/1.1 404 Not Found\r\nContent-Length: 2\r\n\r\n{}").unwrap();
+    fn json_fails_on_error_status() {
+        let reply = fetch("HTTP/1.1 404 Not Found\r\nContent-Length: 2\r\n\r\n{}").unwrap();
         assert!(format!("{:#}", reply.json().unwrap_err()).contains("404"));
     }
 }

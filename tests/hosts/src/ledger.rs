@@ -27,7 +27,7 @@ pub struct Ledger {
 
 #[derive(Debug, Default)]
 struct Shared {
-    promised: Mutex<BTreeSet<String>>,
+    acknowledged: Mutex<BTreeSet<String>>,
     stop: AtomicBool,
 }
 
@@ -47,22 +47,22 @@ impl Ledger {
     /// Returns the number of writes acknowledged so far. Fails unless each of `managers` has all of
     /// them.
     pub fn audit(&self, managers: &[Api]) -> Result<usize> {
-        let promised = self.shared.promised();
+        let acknowledged = self.shared.acknowledged();
         for manager in managers {
             eventually("no write is lost", WAIT_LIMIT, || {
-                let missing = manager.missing_configs(&promised)?;
+                let missing = manager.missing_configs(&acknowledged)?;
                 ensure!(
                     missing.is_empty(),
                     "{} lacks {} of {} acknowledged writes, such as {:?}",
                     manager.socket().display(),
                     missing.len(),
-                    promised.len(),
+                    acknowledged.len(),
                     missing.first()
                 );
                 Ok(())
             })?;
         }
-        Ok(promised.len())
+        Ok(acknowledged.len())
     }
 }
 
@@ -84,15 +84,18 @@ impl Shared {
             let name = format!("{name}-{number}");
             // A failed write was not acknowledged, so it may or may not exist.
             if manager.within(DEADLINE).create_config(&name).is_ok() {
-                let mut promised = self.promised.lock().unwrap_or_else(PoisonError::into_inner);
-                promised.insert(name);
+                let mut acknowledged = self
+                    .acknowledged
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner);
+                acknowledged.insert(name);
             }
             thread::sleep(PAUSE);
         }
     }
 
-    fn promised(&self) -> BTreeSet<String> {
-        let promised = self.promised.lock();
-        promised.unwrap_or_else(PoisonError::into_inner).clone()
+    fn acknowledged(&self) -> BTreeSet<String> {
+        let acknowledged = self.acknowledged.lock();
+        acknowledged.unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

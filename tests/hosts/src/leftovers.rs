@@ -83,9 +83,10 @@ fn is_abandoned(folder: &Path) -> bool {
     match File::open(folder.join("owner.pid")) {
         Ok(owner) => !matches!(owner.try_lock(), Err(TryLockError::WouldBlock)),
         Err(_) => fs::metadata(folder)
-            .and_then(|about| about.modified())
-            .is_ok_and(|made| {
-                made.elapsed()
+            .and_then(|metadata| metadata.modified())
+            .is_ok_and(|modified| {
+                modified
+                    .elapsed()
                     .is_ok_and(|age| age > Duration::from_secs(60))
             }),
     }
@@ -94,18 +95,18 @@ fn is_abandoned(folder: &Path) -> bool {
 /// Takes the lock that serializes the processes that run from one target directory, such as
 /// parallel tests. It is shared with `SWARMR_TEST_SIDE_BY_SIDE`, and under nextest, whose
 /// configuration decides which tests run together. Dropping the file releases it.
-pub(crate) fn turn() -> Result<File> {
+pub(crate) fn host_lock() -> Result<File> {
     let program = std::env::current_exe()?;
     let folder = program.parent().context("folder of this program")?;
-    let turn = File::create(folder.join("testhosts.lock"))?;
+    let host_lock = File::create(folder.join("testhosts.lock"))?;
     let is_set = |name| std::env::var_os(name).is_some();
     let locked = if is_set("NEXTEST") || is_set("SWARMR_TEST_SIDE_BY_SIDE") {
-        turn.lock_shared()
+        host_lock.lock_shared()
     } else {
-        turn.lock()
+        host_lock.lock()
     };
     locked.context("wait for the other test hosts")?;
-    Ok(turn)
+    Ok(host_lock)
 }
 
 /// Removes the empty cgroups of a set of hosts, in every hierarchy.

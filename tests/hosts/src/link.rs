@@ -16,14 +16,14 @@ const SECONDS: &str = "5";
 const PORT: &str = "5201";
 
 /// A test host or virtual machine with an engine.
-pub trait Site: Debug {
+pub trait EngineHost: Debug {
     /// Runs a shell script on it to completion.
     fn sh(&self, script: &str) -> Result<Output>;
     /// Returns a client for its engine's API.
     fn engine(&self) -> Result<Api>;
 }
 
-impl Site for Host {
+impl EngineHost for Host {
     fn sh(&self, script: &str) -> Result<Output> {
         Self::sh(self, script)
     }
@@ -33,7 +33,7 @@ impl Site for Host {
     }
 }
 
-impl Site for Machine {
+impl EngineHost for Machine {
     fn sh(&self, script: &str) -> Result<Output> {
         self.run(script)
     }
@@ -45,8 +45,8 @@ impl Site for Machine {
 
 /// One end of a measurement: the network namespace of a process.
 #[derive(Debug)]
-pub struct End<'a> {
-    site: &'a dyn Site,
+pub struct LinkEnd<'a> {
+    site: &'a dyn EngineHost,
     pid: String,
     address: String,
 }
@@ -60,10 +60,10 @@ pub struct Link {
     pub ping_us: f64,
 }
 
-impl<'a> End<'a> {
+impl<'a> LinkEnd<'a> {
     /// Returns the end in the machine's own network namespace, with this address.
     #[must_use]
-    pub fn site(site: &'a dyn Site, address: &str) -> Self {
+    pub fn site(site: &'a dyn EngineHost, address: &str) -> Self {
         Self {
             site,
             pid: "self".to_owned(),
@@ -72,7 +72,7 @@ impl<'a> End<'a> {
     }
 
     /// Returns the end in the service's first container on the machine.
-    pub fn container(site: &'a dyn Site, service: &str) -> Result<Self> {
+    pub fn container(site: &'a dyn EngineHost, service: &str) -> Result<Self> {
         let engine = site.engine()?;
         let containers = engine.service_containers(service)?;
         let container = containers.first().context("no container")?;

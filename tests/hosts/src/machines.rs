@@ -15,7 +15,7 @@ use crate::http::Api;
 use crate::output::Output;
 
 /// The network namespace of all machines, and the bridge between them.
-const SPACE: &str = "swarmr-vm";
+const NETNS: &str = "swarmr-vm";
 const BRIDGE: &str = "switch";
 const CLIENT: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 200);
 /// A command on a machine is killed after this time. Emulated machines take a minute for what
@@ -58,10 +58,10 @@ impl Machines {
         // From here on, every error path must shut the machines down.
         let mut machines = Self {
             machines: Vec::new(),
-            client: Client::on(SPACE, BRIDGE, CLIENT).inspect_err(|_| end())?,
+            client: Client::on(NETNS, BRIDGE, CLIENT).inspect_err(|_| shut_down())?,
         };
         for line in String::from_utf8_lossy(&output.stdout).lines() {
-            machines.machines.push(Machine::listed(line)?);
+            machines.machines.push(Machine::parse_line(line)?);
         }
         Ok(machines)
     }
@@ -94,13 +94,13 @@ impl Index<usize> for Machines {
 
 impl Drop for Machines {
     fn drop(&mut self) {
-        end();
+        shut_down();
     }
 }
 
 impl Machine {
     /// Parses a line of the script's output: name, address and directory.
-    fn listed(line: &str) -> Result<Self> {
+    fn parse_line(line: &str) -> Result<Self> {
         let words: Vec<_> = line.split_whitespace().collect();
         let [name, address, folder] = words[..] else {
             bail!("scripts/vm-cluster printed an invalid machine description: {line:?}");
@@ -160,24 +160,24 @@ impl Machine {
 
     /// Reboots the machine cleanly, and returns when all its services have started.
     pub fn reboot(&self) -> Result<()> {
-        self.does("reboot")
+        self.run_action("reboot")
     }
 
     /// Cuts the machine's power. Writes that its disk has not confirmed are lost.
     pub fn power_off(&self) -> Result<()> {
-        self.does("power-off")
+        self.run_action("power-off")
     }
 
     pub fn power_on(&self) -> Result<()> {
-        self.does("power-on")
+        self.run_action("power-on")
     }
 
     /// Replaces the machine's disk with a pristine one and powers it on.
     pub fn wipe(&self) -> Result<()> {
-        self.does("wipe")
+        self.run_action("wipe")
     }
 
-    fn does(&self, what: &str) -> Result<()> {
+    fn run_action(&self, what: &str) -> Result<()> {
         let status = script(&[what, &self.name]).status()?;
         ensure!(status.success(), "{}: {what} has failed", self.name);
         Ok(())
@@ -196,7 +196,7 @@ fn script(words: &[&str]) -> Command {
     command
 }
 
-fn end() {
+fn shut_down() {
     if let Err(error) = script(&["down"]).status() {
         eprintln!("virtual machines were not ended: {error}");
     }
@@ -207,12 +207,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_is_read_from_its_line() {
-        let machine = Machine::listed("m2 10.77.0.2 /cache/machines/m2").unwrap();
+    fn machine_is_parsed_from_script_output() {
+        let machine = Machine::parse_line("m2 10.77.0.2 /cache/machines/m2").unwrap();
         assert_eq!(machine.name(), "m2");
         assert_eq!(machine.address(), Ipv4Addr::new(10, 77, 0, 2));
         let socket = Path::new("/cache/machines/m2/swarmr.sock");
         assert_eq!(machine.swarmr_api().socket(), socket);
-        assert!(Machine::listed("m2 somewhere").is_err());
+        assert!(Machine::parse_line("m2 somewhere").is_err());
     }
 }

@@ -105,7 +105,7 @@ impl Namespace {
     }
 
     /// Kills everything inside and waits until it has exited.
-    pub(crate) fn end(&mut self) {
+    pub(crate) fn kill_all(&mut self) {
         // Killing the first process of a PID namespace kills all others, and its parent, `unshare`,
         // exits after the last one.
         for process in descendants(self.child.id().cast_signed()) {
@@ -119,7 +119,7 @@ impl Namespace {
 
 impl Drop for Namespace {
     fn drop(&mut self) {
-        self.end();
+        self.kill_all();
     }
 }
 

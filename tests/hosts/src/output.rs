@@ -85,16 +85,16 @@ impl std::fmt::Display for Output {
 
 /// Reads a pipe to its end on a separate thread.
 fn collect(pipe: Option<impl Read + Send + 'static>) -> Receiver<Vec<u8>> {
-    let (tell, told) = channel();
+    let (sender, receiver) = channel();
     thread::spawn(move || {
         let mut bytes = Vec::new();
         if let Some(mut pipe) = pipe {
             // Keep what was read before an error.
             let _ = pipe.read_to_end(&mut bytes);
         }
-        let _ = tell.send(bytes);
+        let _ = sender.send(bytes);
     });
-    told
+    receiver
 }
 
 /// Formats the command as one line.

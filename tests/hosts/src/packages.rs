@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use crate::output::Output;
 
 /// Returns the directory with a package's files, fetching it if necessary.
-pub fn unpacked(package: &str) -> Result<PathBuf> {
+pub fn unpack_package(package: &str) -> Result<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/unpack");
     let folder = Output::of(Command::new(&script).arg(package)).and_then(Output::ok);
     let folder = folder.with_context(|| format!("unpack {package}"))?;

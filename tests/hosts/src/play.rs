@@ -7,28 +7,28 @@ use anyhow::Result;
 pub struct Step<S> {
     pub title: &'static str,
     /// Whether the later steps depend on this one.
-    pub needed: bool,
+    pub required: bool,
     /// Returns what it observed, or why it failed.
     pub play: fn(&mut S) -> Result<String>,
 }
 
-/// Runs the steps in order, prints their results, and returns whether all passed. `mend` is called
+/// Runs the steps in order, prints their results, and returns whether all passed. `repair` is called
 /// after a failed step, so that the next ones can run.
-pub fn play<S>(stage: &mut S, steps: &[Step<S>], mend: impl Fn(&S)) -> bool {
+pub fn play<S>(env: &mut S, steps: &[Step<S>], repair: impl Fn(&S)) -> bool {
     let mut verdicts = Vec::new();
     for (number, step) in steps.iter().enumerate() {
         println!("\n== {}. {}", number + 1, step.title);
-        let outcome = (step.play)(stage);
+        let outcome = (step.play)(env);
         match &outcome {
             Ok(seen) => println!("-- {}. passed: {seen}", number + 1),
             Err(error) => {
                 println!("-- {}. FAILED: {error:#}", number + 1);
-                mend(stage);
+                repair(env);
             }
         }
-        let go_on = outcome.is_ok() || !step.needed;
+        let should_continue = outcome.is_ok() || !step.required;
         verdicts.push(outcome.map_err(|error| summary(&format!("{error:#}"))));
-        if !go_on {
+        if !should_continue {
             break;
         }
     }
@@ -62,38 +62,38 @@ mod tests {
     use super::*;
 
     fn step(
-        needed: bool,
+        required: bool,
         play: fn(&mut Vec<&'static str>) -> Result<String>,
     ) -> Step<Vec<&'static str>> {
         Step {
             title: "a step",
-            needed,
+            required,
             play,
         }
     }
 
-    fn good(stage: &mut Vec<&'static str>) -> Result<String> {
-        stage.push("good");
+    fn good(env: &mut Vec<&'static str>) -> Result<String> {
+        env.push("good");
         Ok("well".to_owned())
     }
 
-    fn bad(stage: &mut Vec<&'static str>) -> Result<String> {
-        stage.push("bad");
+    fn bad(env: &mut Vec<&'static str>) -> Result<String> {
+        env.push("bad");
         bail!("the bridge fell")
     }
 
     #[test]
-    fn nothing_follows_a_failed_step_that_was_needed() {
-        let mut stage = Vec::new();
+    fn failed_required_step_skips_remaining_steps() {
+        let mut env = Vec::new();
         assert!(play(
-            &mut stage,
+            &mut env,
             &[step(true, good), step(true, good)],
             |_| ()
         ));
-        assert_eq!(stage.len(), 2);
+        assert_eq!(env.len(), 2);
         let steps = [step(false, bad), step(true, bad), step(false, good)];
-        let mut stage = Vec::new();
-        assert!(!play(&mut stage, &steps, |_| ()));
-        assert_eq!(stage, ["bad", "bad"]);
+        let mut env = Vec::new();
+        assert!(!play(&mut env, &steps, |_| ()));
+        assert_eq!(env, ["bad", "bad"]);
     }
 }

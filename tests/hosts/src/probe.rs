@@ -24,7 +24,7 @@ use crate::window::{Sample, Window};
 /// client runs on another machine and does not compete for CPU with what it measures.
 const NICE: i32 = -10;
 /// The file that sets the priority of this process's session relative to others.
-const SESSION: &str = "/proc/self/autogroup";
+const AUTOGROUP_FILE: &str = "/proc/self/autogroup";
 /// Default timeout for connecting, and then for the response.
 const DEADLINE: Duration = Duration::from_secs(2);
 
@@ -41,7 +41,7 @@ struct Shared {
     requests: Mutex<Requests>,
     /// Requests per second.
     rate: AtomicU32,
-    under_way_max: AtomicUsize,
+    max_in_flight: AtomicUsize,
     deadline: Duration,
     stop: AtomicBool,
 }
@@ -50,7 +50,7 @@ struct Shared {
 struct Requests {
     ended: Vec<Sample>,
     /// The scheduled start of each unanswered request, by its number.
-    under_way: BTreeMap<usize, Instant>,
+    in_flight: BTreeMap<usize, Instant>,
 }
 
 impl Probe {
@@ -72,24 +72,24 @@ impl Probe {
             targets: Mutex::new(targets),
             requests: Mutex::default(),
             rate: AtomicU32::new(per_second),
-            under_way_max: AtomicUsize::new(usize::MAX),
+            max_in_flight: AtomicUsize::new(usize::MAX),
             deadline,
             stop: AtomicBool::new(false),
         });
         // One thread waits for all responses, and another only keeps the pace. Thousands of threads
         // would load a small machine more than the system under test.
-        let (tell, told) = sync_channel(1);
+        let (sender, told) = sync_channel(1);
         let (paces, ended) = oneshot::channel::<()>();
         let pid = client.network_pid();
-        let asking = thread::spawn(move || ask_until(ended, pid, &tell));
-        let asker = told.recv().context("the request thread exited")??;
+        let request_thread = thread::spawn(move || run_requests_until(ended, pid, &sender));
+        let runtime_handle = told.recv().context("the request thread exited")??;
         let pace = Arc::clone(&shared);
         let pacing = thread::spawn(move || {
-            ahead();
-            pace.pace(&asker);
+            raise_priority();
+            pace.pace(&runtime_handle);
             drop(paces);
         });
-        let threads = vec![pacing, asking];
+        let threads = vec![pacing, request_thread];
         Ok(Self { shared, threads })
     }
 
@@ -97,13 +97,13 @@ impl Probe {
     /// gets fewer. Each request still has its timeout, but an outage is no longer measured at its
     /// full length.
     #[must_use]
-    pub fn at_most_under_way(self, requests: usize) -> Self {
-        self.shared.under_way_max.store(requests, Ordering::SeqCst);
+    pub fn with_max_in_flight(self, requests: usize) -> Self {
+        self.shared.max_in_flight.store(requests, Ordering::SeqCst);
         self
     }
 
     /// Replaces the targets.
-    pub fn aim(&self, targets: Vec<SocketAddr>) {
+    pub fn set_targets(&self, targets: Vec<SocketAddr>) {
         *lock(&self.shared.targets) = targets;
     }
 
@@ -118,7 +118,7 @@ impl Probe {
         let limit = self.shared.deadline * 5;
         eventually("requests in flight finish", limit, || {
             let requests = lock(&self.shared.requests);
-            let pending = requests.under_way.values().filter(|due| **due <= until);
+            let pending = requests.in_flight.values().filter(|due| **due <= until);
             match pending.count() {
                 0 => Ok(()),
                 pending => Err(anyhow!("{pending} in flight")),
@@ -140,60 +140,60 @@ impl Drop for Probe {
             let _ = thread.join();
         }
         // Restore the priority, because the session is the developer's and outlives the test.
-        let _ = std::fs::write(SESSION, "0");
+        let _ = std::fs::write(AUTOGROUP_FILE, "0");
     }
 }
 
 /// Runs requests in the network namespace of process `pid` until the sender of `ended` is dropped.
-fn ask_until(ended: oneshot::Receiver<()>, pid: i32, tell: &SyncSender<Result<Handle>>) {
-    ahead();
+fn run_requests_until(ended: oneshot::Receiver<()>, pid: i32, sender: &SyncSender<Result<Handle>>) {
+    raise_priority();
     let runtime =
         join_network(pid).and_then(|()| Ok(Builder::new_current_thread().enable_all().build()?));
     let _ = match runtime {
         Ok(runtime) => {
-            let told = tell.send(Ok(runtime.handle().clone()));
+            let told = sender.send(Ok(runtime.handle().clone()));
             let _ = runtime.block_on(ended);
             told
         }
-        Err(error) => tell.send(Err(error)),
+        Err(error) => sender.send(Err(error)),
     };
 }
 
 /// Raises the priority of the calling thread.
-fn ahead() {
+fn raise_priority() {
     // On Linux, priorities are per thread, and `None` is the calling one. They apply only within a
     // session, and each session has its own priority.
     let _ = rustix::process::setpriority_process(None, NICE);
-    let _ = std::fs::write(SESSION, NICE.to_string());
+    let _ = std::fs::write(AUTOGROUP_FILE, NICE.to_string());
 }
 
 impl Shared {
     /// Starts a request at each tick.
-    fn pace(self: &Arc<Self>, asker: &Handle) {
+    fn pace(self: &Arc<Self>, runtime_handle: &Handle) {
         let mut due = Instant::now();
         for number in 0_usize.. {
             if self.stop.load(Ordering::SeqCst) {
                 return;
             }
             let per_second = self.rate.load(Ordering::SeqCst);
-            let under_way = lock(&self.requests).under_way.len();
-            let has_room = under_way < self.under_way_max.load(Ordering::SeqCst);
+            let in_flight = lock(&self.requests).in_flight.len();
+            let has_capacity = in_flight < self.max_in_flight.load(Ordering::SeqCst);
             let target = {
                 let targets = lock(&self.targets);
-                let sends = per_second > 0 && has_room && !targets.is_empty();
+                let sends = per_second > 0 && has_capacity && !targets.is_empty();
                 sends.then(|| targets[number % targets.len()])
             };
             if let Some(target) = target {
-                lock(&self.requests).under_way.insert(number, due);
-                asker.spawn(Arc::clone(self).ask(number, due, target));
+                lock(&self.requests).in_flight.insert(number, due);
+                runtime_handle.spawn(Arc::clone(self).fetch(number, due, target));
             }
             due += Duration::from_secs(1) / per_second.max(1);
             thread::sleep(due.saturating_duration_since(Instant::now()));
         }
     }
 
-    async fn ask(self: Arc<Self>, number: usize, due: Instant, target: SocketAddr) {
-        let answer = http::ask(target, "/", self.deadline)
+    async fn fetch(self: Arc<Self>, number: usize, due: Instant, target: SocketAddr) {
+        let response = http::fetch(target, "/", self.deadline)
             .await
             .and_then(|reply| match reply.status {
                 200 => Ok(reply),
@@ -201,11 +201,11 @@ impl Shared {
             })
             .map_err(|error| format!("{target}: {error:#}"));
         let mut requests = lock(&self.requests);
-        requests.under_way.remove(&number);
+        requests.in_flight.remove(&number);
         requests.ended.push(Sample {
             due,
             took: due.elapsed(),
-            answer,
+            response,
         });
     }
 }

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_child_is_found_below_us_and_lost_after_a_kill() {
+    fn descendants_lists_child_until_it_is_killed() {
         let mut child = Command::new("sleep").arg("1000").spawn().unwrap();
         let me = i32::try_from(std::process::id()).unwrap();
         let pid = i32::try_from(child.id()).unwrap();

@@ -21,7 +21,7 @@ struct Row {
 
 impl Report {
     /// Adds a row without a peer, such as a baseline of the machine.
-    pub fn alone(&mut self, name: &str, unit: &'static str, samples: Vec<f64>) {
+    pub fn add(&mut self, name: &str, unit: &'static str, samples: Vec<f64>) {
         self.rows.push(Row {
             name: name.to_owned(),
             samples,
@@ -31,7 +31,7 @@ impl Report {
     }
 
     /// Adds a row compared with `peer`, or without a peer if that has no samples.
-    pub fn beside(
+    pub fn compare_with(
         &mut self,
         name: &str,
         unit: &'static str,
@@ -80,11 +80,14 @@ impl Row {
         let range = least.zip(most).map_or(String::new(), |(least, most)| {
             format!(" ({least:.2} to {most:.2})")
         });
-        let beside = peer.map_or(String::new(), |(peer, of_peer)| match value / of_peer {
+        let compare_with = peer.map_or(String::new(), |(peer, of_peer)| match value / of_peer {
             ratio if ratio.is_finite() => format!("; {peer} {of_peer:.2}, {ratio:.2} of it"),
             _ => format!("; {peer} {of_peer:.2}"),
         });
-        format!("{:20} {value:10.2} {}{range}{beside}", self.name, self.unit)
+        format!(
+            "{:20} {value:10.2} {}{range}{compare_with}",
+            self.name, self.unit
+        )
     }
 }
 
@@ -100,8 +103,8 @@ pub fn quantile(times: &[Duration], share: f64) -> Option<Duration> {
     let mut times = times.to_vec();
     times.sort_unstable();
     let last = times.len().checked_sub(1)?;
-    let place = (times.len() as f64 * share) as usize;
-    times.get(place.min(last)).copied()
+    let index = (times.len() as f64 * share) as usize;
+    times.get(index.min(last)).copied()
 }
 
 #[cfg(test)]
@@ -109,10 +112,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_has_its_peer_only_where_that_was_measured() {
+    fn row_omits_peer_without_samples() {
         let mut report = Report::default();
-        report.beside("dns_cpu", "µs", vec![6.0, 5.0, 7.0], ("docker", vec![15.0]));
-        report.beside("dns_cpu_alone", "µs", vec![5.0], ("unbound", Vec::new()));
+        report.compare_with("dns_cpu", "µs", vec![6.0, 5.0, 7.0], ("docker", vec![15.0]));
+        report.compare_with("dns_cpu_alone", "µs", vec![5.0], ("unbound", Vec::new()));
         let text = report.text(true);
         let lines: Vec<serde_json::Value> = text
             .lines()

@@ -11,9 +11,9 @@ use crate::namespace::Namespace;
 /// The mount point of the cgroups.
 const ROOT: &str = "/sys/fs/cgroup";
 /// The controllers that account for a container in cgroup v1, each with its own hierarchy.
-const SEPARATE: [&str; 4] = ["blkio", "cpuacct", "memory", "pids"];
+const V1_CONTROLLERS: [&str; 4] = ["blkio", "cpuacct", "memory", "pids"];
 /// The controllers to enable in the unified hierarchy of cgroup v2.
-const UNIFIED: [&str; 3] = ["io", "memory", "pids"];
+const V2_CONTROLLERS: [&str; 3] = ["io", "memory", "pids"];
 /// Starts the processes, each in its own network namespace. They exit when the pipe to the owner
 /// closes.
 const SCRIPT: &str = r#"
@@ -27,13 +27,13 @@ exec cat >/dev/null
 pub struct Sleepers {
     // Fields are in drop order, because a cgroup can be removed only when it is empty.
     processes: Namespace,
-    groups: Groups,
+    groups: Cgroups,
 }
 
 impl Sleepers {
     pub fn new(count: usize) -> Result<Self> {
         leftovers::sweep()?;
-        let groups = Groups::new()?;
+        let groups = Cgroups::new()?;
         let sleepers = Self {
             processes: Namespace::machine(SCRIPT, &[("COUNT", count.to_string())])?,
             groups,
@@ -51,7 +51,7 @@ impl Sleepers {
     }
 
     /// Moves a process into the cgroups of a container with this ID.
-    pub fn contain(&self, pid: i32, container: &str) -> Result<()> {
+    pub fn move_to_cgroup(&self, pid: i32, container: &str) -> Result<()> {
         for folder in &self.groups.folders {
             let group = folder.join(container);
             fs::create_dir(&group).with_context(|| format!("make {}", group.display()))?;
@@ -64,12 +64,12 @@ impl Sleepers {
 
 /// The parent cgroups of the containers' cgroups, one in each hierarchy.
 #[derive(Debug)]
-struct Groups {
+struct Cgroups {
     claim: Claim,
     folders: Vec<PathBuf>,
 }
 
-impl Groups {
+impl Cgroups {
     fn new() -> Result<Self> {
         let root = Path::new(ROOT);
         let claim = Claim::new()?;
@@ -77,7 +77,7 @@ impl Groups {
         let folders = if is_unified {
             vec![root.join(claim.name())]
         } else {
-            SEPARATE
+            V1_CONTROLLERS
                 .map(|controller| root.join(controller).join(claim.name()))
                 .to_vec()
         };
@@ -85,14 +85,14 @@ impl Groups {
         for folder in &groups.folders {
             fs::create_dir(folder).with_context(|| format!("make {}", folder.display()))?;
             if is_unified {
-                count_below(folder)?;
+                enable_subtree_controllers(folder)?;
             }
         }
         Ok(groups)
     }
 }
 
-impl Drop for Groups {
+impl Drop for Cgroups {
     fn drop(&mut self) {
         leftovers::remove_cgroups(self.claim.name());
         let _ = fs::remove_dir_all(self.claim.folder());
@@ -100,9 +100,11 @@ impl Drop for Groups {
 }
 
 /// Enables the available controllers for the children of this cgroup.
-fn count_below(folder: &Path) -> Result<()> {
+fn enable_subtree_controllers(folder: &Path) -> Result<()> {
     let there = fs::read_to_string(folder.join("cgroup.controllers"))?;
-    let wanted = there.split_whitespace().filter(|it| UNIFIED.contains(it));
+    let wanted = there
+        .split_whitespace()
+        .filter(|it| V2_CONTROLLERS.contains(it));
     let wanted: Vec<String> = wanted.map(|it| format!("+{it}")).collect();
     let control = folder.join("cgroup.subtree_control");
     fs::write(&control, wanted.join(" ")).with_context(|| format!("write {}", control.display()))
@@ -113,13 +115,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_contained_process_is_in_groups_that_go_with_it() {
+    fn process_is_moved_to_cgroups_that_are_removed_on_drop() {
         let sleepers = Sleepers::new(2).unwrap();
         let [first, _] = sleepers.pids()[..] else {
             panic!("{sleepers:?}");
         };
         let id = "a1".repeat(32);
-        sleepers.contain(first, &id).unwrap();
+        sleepers.move_to_cgroup(first, &id).unwrap();
         let groups = fs::read_to_string(format!("/proc/{first}/cgroup")).unwrap();
         let folders = sleepers.groups.folders.clone();
         assert_eq!(groups.matches(&id).count(), folders.len(), "{groups}");

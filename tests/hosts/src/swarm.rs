@@ -26,19 +26,19 @@ impl Api {
 
     /// Fails unless `nodes` nodes are ready, `reachable` managers are reachable, and there is a
     /// leader.
-    pub fn at_rest(&self, nodes: usize, reachable: usize) -> Result<()> {
+    pub fn ensure_stable(&self, nodes: usize, reachable: usize) -> Result<()> {
         let all = self.get("/nodes")?;
         let listed = all.as_array().into_iter().flatten();
         let ready = listed
             .filter(|node| node["Status"]["State"] == "ready")
             .count();
         ensure!(ready == nodes, "{ready} of {nodes} nodes are ready");
-        let well = managers(&all)
+        let reachable_count = managers(&all)
             .filter(|manager| manager["Reachability"] == "reachable")
             .count();
         ensure!(
-            well == reachable && managers(&all).count() == reachable,
-            "{well} managers are reachable"
+            reachable_count == reachable && managers(&all).count() == reachable,
+            "{reachable_count} managers are reachable"
         );
         self.leader().map(drop)
     }

@@ -26,7 +26,7 @@ pub struct Terminal {
 impl Terminal {
     /// Runs a command on a host with this as its controlling terminal. `size` is in lines and
     /// columns.
-    pub fn run(host: &Host, words: &[&str], size: (u16, u16)) -> Result<Self> {
+    pub fn run(host: &Host, args: &[&str], size: (u16, u16)) -> Result<Self> {
         // It must not become the controlling terminal of the test itself.
         let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY;
         let ours = openpt(flags)?;
@@ -37,7 +37,7 @@ impl Terminal {
         let mut command: Command = host.command()?;
         command
             .args(["setsid", "--ctty", "--wait"])
-            .args(words)
+            .args(args)
             .env("TERM", "xterm")
             .stdin(theirs.try_clone()?)
             .stdout(theirs.try_clone()?)

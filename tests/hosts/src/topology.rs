@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use anyhow::{Result, bail};
 
 /// Selects the topology of every set of hosts that does not specify one.
-const VARIABLE: &str = "SWARMR_TEST_TOPOLOGY";
+const ENV_VAR: &str = "SWARMR_TEST_TOPOLOGY";
 
 /// How test hosts are connected. No topology has a route out of its own namespaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,10 +23,10 @@ pub enum Topology {
 impl Topology {
     /// The topology that `SWARMR_TEST_TOPOLOGY` names: `flat` (the default) or `routed`.
     pub(crate) fn from_environment() -> Result<Self> {
-        match env::var(VARIABLE).as_deref() {
+        match env::var(ENV_VAR).as_deref() {
             Ok("flat" | "") | Err(VarError::NotPresent) => Ok(Self::Flat),
             Ok("routed") => Ok(Self::Routed),
-            other => bail!("{VARIABLE} must be flat or routed, not {other:?}"),
+            other => bail!("{ENV_VAR} must be flat or routed, not {other:?}"),
         }
     }
 

@@ -10,29 +10,33 @@ use anyhow::{Result, anyhow};
 /// keep a busy machine busy.
 const PAUSE: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_millis(250);
 
-/// Polls until `look` succeeds and returns its result.
+/// Polls until `check` succeeds and returns its result.
 ///
 /// Fails with `what` and the last error once `deadline` has passed.
-pub fn eventually<T>(what: &str, deadline: Duration, look: impl FnMut() -> Result<T>) -> Result<T> {
-    look_until(what, deadline, PAUSE, look)
+pub fn eventually<T>(
+    what: &str,
+    deadline: Duration,
+    check: impl FnMut() -> Result<T>,
+) -> Result<T> {
+    poll_until(what, deadline, PAUSE, check)
 }
 
 /// Like [`eventually`], for virtual machines. Emulated ones take minutes for what normally takes
 /// seconds, and each poll takes much of their CPU.
-pub fn patiently<T>(what: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
+pub fn eventually_on_vm<T>(what: &str, check: impl FnMut() -> Result<T>) -> Result<T> {
     let pause = Duration::from_secs(1)..=Duration::from_secs(3);
-    look_until(what, Duration::from_secs(900), pause, look)
+    poll_until(what, Duration::from_secs(900), pause, check)
 }
 
-fn look_until<T>(
+fn poll_until<T>(
     what: &str,
     deadline: Duration,
     pause: RangeInclusive<Duration>,
-    mut look: impl FnMut() -> Result<T>,
+    mut check: impl FnMut() -> Result<T>,
 ) -> Result<T> {
     let begin = Instant::now();
     loop {
-        match look() {
+        match check() {
             Ok(found) => return Ok(found),
             Err(error) if begin.elapsed() >= deadline => {
                 return Err(anyhow!("{what}: not within {deadline:?}; last: {error:#}"));
@@ -47,14 +51,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_condition_that_comes_true_is_returned() {
-        let mut looks = 0;
+    fn eventually_returns_first_success() {
+        let mut attempts = 0;
         let found = eventually("third look", Duration::from_secs(60), || {
-            looks += 1;
-            if looks == 3 {
-                Ok(looks)
+            attempts += 1;
+            if attempts == 3 {
+                Ok(attempts)
             } else {
-                Err(anyhow!("only {looks}"))
+                Err(anyhow!("only {attempts}"))
             }
         });
         assert_eq!(found.unwrap(), 3);

@@ -10,7 +10,7 @@ use crate::http;
 pub(crate) struct Sample {
     pub(crate) due: Instant,
     pub(crate) took: Duration,
-    pub(crate) answer: Result<http::Reply, String>,
+    pub(crate) response: Result<http::Reply, String>,
 }
 
 /// The results of the requests of one period.
@@ -42,7 +42,7 @@ impl Window {
         let mut took = Vec::new();
         let mut failed_at = Vec::new();
         for sample in samples {
-            match sample.answer {
+            match sample.response {
                 Ok(reply) => {
                     took.push(sample.took);
                     window.servers.extend(reply.word("host"));
@@ -97,10 +97,10 @@ mod tests {
     #[test]
     fn a_window_counts_failures_and_how_long_they_lasted() {
         let begin = Instant::now();
-        let sample = |ms: u64, answer: Result<&str, &str>| Sample {
+        let sample = |ms: u64, response: Result<&str, &str>| Sample {
             due: begin + Duration::from_millis(ms),
             took: Duration::from_millis(ms),
-            answer: answer
+            response: response
                 .map(|body| http::Reply {
                     status: 200,
                     body: body.as_bytes().to_vec(),

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use testhosts::{Host, Hosts, Setup, Terminal, eventually, unpacked};
+use testhosts::{Host, Hosts, Setup, Terminal, eventually, unpack_package};
 
 use crate::real::{WAIT_LIMIT, form, init, serve};
 
 #[test]
-fn python_programs_and_prometheus_know_their_way() {
+fn python_clients_and_prometheus_work() {
     let hosts = Hosts::with_engines(&Setup::swarmr(1, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
     hosts[0]
         .start_daemon(&["--metrics", "0.0.0.0:9324"])
@@ -20,7 +20,7 @@ fn python_programs_and_prometheus_know_their_way() {
     serve(&hosts, 2).unwrap();
     judged(&hosts[0]).unwrap();
     prometheus(&hosts[0]).unwrap();
-    begins_again(&hosts[0]).unwrap();
+    check_reinit(&hosts[0]).unwrap();
 }
 
 fn file(name: &str) -> String {
@@ -38,20 +38,20 @@ fn python(host: &Host) -> Result<()> {
 
 /// Checks a node's metrics with `promtool`.
 fn judged(host: &Host) -> Result<()> {
-    let told = eventually("both tasks are reported", WAIT_LIMIT, || {
-        let told = host.get(([127, 0, 0, 1], 9324), "/metrics")?.text();
+    let body = eventually("both tasks are reported", WAIT_LIMIT, || {
+        let body = host.get(([127, 0, 0, 1], 9324), "/metrics")?.text();
         let line = "swarmr_service_tasks_running{service=\"web\"} 2\n";
-        ensure!(told.contains(line), "{told}");
-        Ok(told)
+        ensure!(body.contains(line), "{body}");
+        Ok(body)
     })?;
-    std::fs::write(host.path("/run/metrics")?, told)?;
-    let judge = unpacked("prometheus")?.join("usr/bin/promtool");
-    let script = format!("{} check metrics < /run/metrics", judge.display());
+    std::fs::write(host.path("/run/metrics")?, body)?;
+    let promtool = unpack_package("prometheus")?.join("usr/bin/promtool");
+    let script = format!("{} check metrics < /run/metrics", promtool.display());
     host.sh(&script)?.ok().map(drop)
 }
 
 /// A node that leaves can immediately initialize a new cluster on the same port.
-fn begins_again(host: &Host) -> Result<()> {
+fn check_reinit(host: &Host) -> Result<()> {
     for _ in 0..2 {
         let leave = ["swarm", "leave", "--force"];
         host.docker_on_swarmr(&leave)?.ok()?;
@@ -61,7 +61,7 @@ fn begins_again(host: &Host) -> Result<()> {
 }
 
 fn prometheus(host: &Host) -> Result<()> {
-    let program = unpacked("prometheus")?.join("usr/bin/prometheus");
+    let program = unpack_package("prometheus")?.join("usr/bin/prometheus");
     let config = format!("--config.file={}", file("prometheus.yml"));
     let words = [
         program.to_str().context("an odd path")?,
@@ -76,8 +76,8 @@ fn prometheus(host: &Host) -> Result<()> {
 
 fn found(host: &Host) -> Result<()> {
     let reply = host.get(([127, 0, 0, 1], 9090), "/api/v1/targets")?;
-    let told: Value = serde_json::from_str(&reply.text())?;
-    let targets = told["data"]["activeTargets"].as_array();
+    let body: Value = serde_json::from_str(&reply.text())?;
+    let targets = body["data"]["activeTargets"].as_array();
     let targets = targets.context("no targets")?;
     for (role, count, label, value) in [
         ("nodes", 1, "node_hostname", host.name()),

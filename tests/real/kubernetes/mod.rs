@@ -48,7 +48,7 @@ fn published_charts_keep_their_data() {
 #[ignore = "needs charts: run scripts/test kubernetes-clients"]
 fn published_charts_install_on_the_fake_engine() {
     let hosts = Hosts::new(&Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
-    hosts.each(|host| host.start_daemon_alone(&[])).unwrap();
+    hosts.each(|host| host.start_fake_daemon(&[])).unwrap();
     form_with_one_manager(&hosts).unwrap();
     hosts.explain(run(&hosts, &["charts"])).unwrap();
 }

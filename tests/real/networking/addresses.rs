@@ -10,7 +10,7 @@ use super::cluster::{Cluster, docker, elements};
 use super::container::{Container, Netns as _};
 use super::echo::PORT;
 use super::{Check, until};
-use crate::real::{WAIT_LIMIT, bear_restarts};
+use crate::real::{WAIT_LIMIT, tolerate_daemon_restarts};
 
 pub(super) const NAT: &[Check] = &[
     ("NAT with a hairpin for the worker only", |cluster| {
@@ -121,7 +121,7 @@ fn changed_hostname(cluster: &Cluster) -> Result<()> {
 
 fn changed_address(cluster: &Cluster) -> Result<()> {
     let worker = cluster.worker();
-    bear_restarts(cluster.manager())?;
+    tolerate_daemon_restarts(cluster.manager())?;
     let overlays = Overlays::create(cluster, "roaming")?;
     overlays.carry_traffic()?;
     overlays.tasks[1].exec("echo from-the-worker >/proc/1/fd/1")?;
@@ -139,12 +139,13 @@ fn changed_address(cluster: &Cluster) -> Result<()> {
         if restart {
             worker.start_daemon(&[])?;
         }
-        followed(&overlays, address).with_context(|| format!("daemon restarted: {restart}"))?;
+        wait_for_new_address(&overlays, address)
+            .with_context(|| format!("daemon restarted: {restart}"))?;
     }
     cluster.reports_health()
 }
 
-fn followed(overlays: &Overlays, address: Ipv4Addr) -> Result<()> {
+fn wait_for_new_address(overlays: &Overlays, address: Ipv4Addr) -> Result<()> {
     let cluster = overlays.cluster;
     eventually(
         &format!("the worker is ready at {address}"),

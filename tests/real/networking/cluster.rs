@@ -115,7 +115,7 @@ impl Cluster {
 
     pub(super) fn nodes_ready(&self) -> Result<()> {
         until("both nodes are ready", || {
-            self.manager().swarmr_api()?.at_rest(2, 1)
+            self.manager().swarmr_api()?.ensure_stable(2, 1)
         })
     }
 

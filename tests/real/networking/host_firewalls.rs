@@ -4,7 +4,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Host, unpacked};
+use testhosts::{Host, unpack_package};
 
 use super::addresses::Overlays;
 use super::cluster::{Cluster, swarmr};
@@ -120,7 +120,7 @@ fn install(host: &Host, packages: &[&str]) -> Result<()> {
     ))?
     .ok()?;
     for package in packages {
-        let files = unpacked(package)?;
+        let files = unpack_package(package)?;
         for (from, to) in [("etc", "/etc"), ("usr", "/usr"), ("lib", "/usr/lib")] {
             let from = files.join(from);
             if from.exists() {

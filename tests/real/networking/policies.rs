@@ -22,7 +22,7 @@ pub(super) const EXTENDED_CHECKS: &[Check] = &[
 const OTHER_PORT: u16 = PORT + 1;
 
 /// Waits until `source` cannot connect to an address that it could reach before.
-fn loses(source: &impl Netns, to: (std::net::IpAddr, u16)) -> Result<()> {
+fn wait_until_blocked(source: &impl Netns, to: (std::net::IpAddr, u16)) -> Result<()> {
     until(&format!("{to:?} is closed"), || {
         let reached =
             source.enter(|| Ok(echo::exchange(Protocol::Tcp, to.into(), "probe").is_ok()));
@@ -106,7 +106,7 @@ fn ingress(cluster: &Cluster) -> Result<()> {
              --ingress 'tasks=tier=web;port={PORT};port={PORT}/udp' --ingress namespaces=role=monitoring"
         ),
     )?;
-    loses(&stranger[0], (address, PORT))?;
+    wait_until_blocked(&stranger[0], (address, PORT))?;
     let restricted = |round: &str| {
         let mut matrix = Matrix::default();
         for node in 0..2 {

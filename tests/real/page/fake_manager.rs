@@ -57,9 +57,9 @@ async fn a_team_switches_its_selector_service() {
         browser.run("document.getElementById('selector').focus()")?;
         browser.press("name=green")?;
         browser.press(ENTER)?;
-        browser.shows("team_green (1)")?;
+        browser.wait_for_text("team_green (1)")?;
         browser.run("document.querySelector('button[value=apply]').click()")?;
-        browser.shows("team_green.1")
+        browser.wait_for_text("team_green.1")
     };
     tokio::task::spawn_blocking(switches)
         .await
@@ -93,16 +93,16 @@ async fn the_containers_of_a_task_are_shown() {
 /// Signs in with a link, and inspects views. Each has a name, a path and a text that it shows.
 fn inspect_views(link: &str, views: &[(&str, &str, &str)]) -> Result<Browser> {
     let browser = Browser::open()?;
-    browser.go(link)?;
+    browser.goto(link)?;
     browser.press(ENTER)?;
-    browser.shows("Signed in as operator")?;
+    browser.wait_for_text("Signed in as operator")?;
     let (base, _) = link.split_once("/login").context("an odd link")?;
     for (name, path, text) in views {
-        browser.go(&format!("{base}{path}"))?;
-        browser.shows(text)?;
+        browser.goto(&format!("{base}{path}"))?;
+        browser.wait_for_text(text)?;
         inspect(&browser, name)?;
     }
-    let complaints = browser.complaints()?;
-    ensure!(complaints.is_empty(), "{complaints:#?}");
+    let console_errors = browser.console_errors()?;
+    ensure!(console_errors.is_empty(), "{console_errors:#?}");
     Ok(browser)
 }

@@ -18,7 +18,7 @@ const ENTER: &str = testhosts::Browser::ENTER;
 const DOWN: &str = "\u{e015}";
 
 #[test]
-fn people_see_change_and_use_everything() {
+fn web_ui_views_and_actions_work_in_a_browser() {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 3).unwrap();
     local.form(1).unwrap();
     let first = &local[0];
@@ -34,16 +34,16 @@ fn people_see_change_and_use_everything() {
     )
     .unwrap();
     let browser = Browser::open().unwrap();
-    let base = browser.enter(first, "http://").unwrap();
-    sees_everything(&browser, first, &base).unwrap();
+    let base = browser.sign_in(first, "http://").unwrap();
+    check_all_views(&browser, first, &base).unwrap();
     reaches_everything_by_keyboard(&browser, &base).unwrap();
     finds_while_typing(&browser, &base).unwrap();
     deploys_what_is_pasted(&browser, &base).unwrap();
-    hears_of_events(&browser, first, &base).unwrap();
-    follows_an_update(&browser, first, &base).unwrap();
-    follows_a_loss(&browser, &local, &base).unwrap();
+    check_live_events(&browser, first, &base).unwrap();
+    check_update_progress(&browser, first, &base).unwrap();
+    check_node_loss(&browser, &local, &base).unwrap();
     scales(&browser, &base).unwrap();
-    comes_from_elsewhere(&browser, first).unwrap();
+    check_remote_sign_in(&browser, first).unwrap();
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn an_application_is_created_edited_moved_and_backed_up() {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 2).unwrap();
     local.form(1).unwrap();
     let browser = Browser::open().unwrap();
-    let base = browser.enter(&local[0], "http://").unwrap();
+    let base = browser.sign_in(&local[0], "http://").unwrap();
     signs_in_with_a_password(&browser, &local[0]).unwrap();
     creates_a_service(&browser, &base).unwrap();
     edits_a_service(&browser, &base).unwrap();
@@ -60,26 +60,26 @@ fn an_application_is_created_edited_moved_and_backed_up() {
 
 /// The fake engine echoes the input.
 #[tokio::test]
-async fn people_type_into_containers() {
+async fn web_shell_works_in_a_browser() {
     let (_engine, server, task) = with_container().await;
     let link = link(&server, "admin", 3_600_000_000_000).await;
     let types = move || {
         let browser = Browser::open()?;
-        browser.go(&link)?;
+        browser.goto(&link)?;
         browser.press(ENTER)?;
-        browser.shows("Signed in as admin")?;
+        browser.wait_for_text("Signed in as admin")?;
         let (base, _) = link.split_once("/login").context("an odd link")?;
-        browser.go(&format!("{base}/tasks/{task}/shell"))?;
+        browser.goto(&format!("{base}/tasks/{task}/shell"))?;
         let is_there = "return document.activeElement.closest('#terminal') !== null";
         eventually("the terminal has the focus", WAIT_LIMIT, || {
             ensure!(browser.run(is_there)? == true, "it has not");
             Ok(())
         })?;
         browser.press("hello")?;
-        browser.shows("hello")?;
-        browser.picture("shell")?;
-        let complaints = browser.complaints()?;
-        ensure!(complaints.is_empty(), "{complaints:#?}");
+        browser.wait_for_text("hello")?;
+        browser.save_screenshot("shell")?;
+        let console_errors = browser.console_errors()?;
+        ensure!(console_errors.is_empty(), "{console_errors:#?}");
         anyhow::Ok(())
     };
     tokio::task::spawn_blocking(types).await.unwrap().unwrap();
@@ -98,7 +98,7 @@ fn ids(node: &LocalNode, path: &str) -> Result<Vec<String>> {
     Ok(all.iter().filter_map(id).collect())
 }
 
-fn sees_everything(browser: &Browser, node: &LocalNode, base: &str) -> Result<()> {
+fn check_all_views(browser: &Browser, node: &LocalNode, base: &str) -> Result<()> {
     let tasks = ids(node, "/tasks")?;
     let nodes = ids(node, "/nodes")?;
     let views = [
@@ -123,14 +123,14 @@ fn sees_everything(browser: &Browser, node: &LocalNode, base: &str) -> Result<()
         ("events", "/events".to_owned()),
         ("access", "/access".to_owned()),
     ];
-    browser.asked_for()?;
+    browser.requested_urls()?;
     for (name, path) in &views {
-        browser.go(&format!("{base}{path}"))?;
+        browser.goto(&format!("{base}{path}"))?;
         inspect(browser, name)?;
-        let complaints = browser.complaints()?;
-        ensure!(complaints.is_empty(), "{name}: {complaints:#?}");
+        let console_errors = browser.console_errors()?;
+        ensure!(console_errors.is_empty(), "{name}: {console_errors:#?}");
     }
-    let asked = browser.asked_for()?;
+    let asked = browser.requested_urls()?;
     let outside: Vec<&String> = asked.iter().filter(|url| !url.starts_with(base)).collect();
     ensure!(!asked.is_empty() && outside.is_empty(), "{outside:?}");
     Ok(())
@@ -140,23 +140,26 @@ fn sees_everything(browser: &Browser, node: &LocalNode, base: &str) -> Result<()
 /// and saves a screenshot of its whole length for each.
 fn inspect(browser: &Browser, name: &str) -> Result<()> {
     for (scheme, width) in [("light", 360), ("dark", 1280), ("light", 1280)] {
-        browser.prefer(scheme)?;
+        browser.set_color_scheme(scheme)?;
         browser.resize(width, 1000)?;
-        let obstacles = browser.obstacles()?;
-        ensure!(obstacles.is_empty(), "{name}, {scheme}: {obstacles:#?}");
+        let accessibility_violations = browser.accessibility_violations()?;
+        ensure!(
+            accessibility_violations.is_empty(),
+            "{name}, {scheme}: {accessibility_violations:#?}"
+        );
         let wide = "return document.documentElement.scrollWidth > innerWidth";
         ensure!(browser.run(wide)? == false, "{name} is wider than {width}");
         let height = browser.run("return document.documentElement.scrollHeight")?;
         let height = height.as_u64().context("no height")?.clamp(1000, 4000);
         browser.resize(width, u32::try_from(height)?)?;
-        browser.picture(&format!("{name}-{scheme}-{width}"))?;
+        browser.save_screenshot(&format!("{name}-{scheme}-{width}"))?;
     }
     browser.resize(1280, 1000)
 }
 
 /// Every element that works with a mouse can be focused with the Tab key.
 fn reaches_everything_by_keyboard(browser: &Browser, base: &str) -> Result<()> {
-    browser.go(&format!("{base}/services"))?;
+    browser.goto(&format!("{base}/services"))?;
     let used = "a[href], button, select, input:not([type=hidden])";
     let count = format!("return document.querySelectorAll('{used}').length");
     let count = browser.run(&count)?.as_u64().context("no number")?;
@@ -179,24 +182,24 @@ fn reaches_everything_by_keyboard(browser: &Browser, base: &str) -> Result<()> {
     ensure!(focused == "find", "{focused}");
     browser.press("web")?;
     browser.press(ENTER)?;
-    browser.shows("Service web")
+    browser.wait_for_text("Service web")
 }
 
 /// The search suggests matches while typing, and the arrow keys select one.
 fn finds_while_typing(browser: &Browser, base: &str) -> Result<()> {
-    browser.go(&format!("{base}/nodes"))?;
+    browser.goto(&format!("{base}/nodes"))?;
     browser.press("/")?;
     browser.press("db")?;
-    browser.shows("db service")?;
-    browser.picture("find")?;
+    browser.wait_for_text("db service")?;
+    browser.save_screenshot("find")?;
     browser.press(DOWN)?;
     browser.press(ENTER)?;
-    browser.shows("Service db")
+    browser.wait_for_text("Service db")
 }
 
 /// The Compose form shows errors while typing, and then what deploying would do.
 fn deploys_what_is_pasted(browser: &Browser, base: &str) -> Result<()> {
-    browser.go(&format!("{base}/stacks/deploy?stack=shop"))?;
+    browser.goto(&format!("{base}/stacks/deploy?stack=shop"))?;
     let write = |more: &str| {
         let file = format!("services:\\n  till:\\n    image: till:1\\n{more}");
         let script = format!(
@@ -207,56 +210,60 @@ fn deploys_what_is_pasted(browser: &Browser, base: &str) -> Result<()> {
         browser.run(&script).map(drop)
     };
     write("    colour: red\\n")?;
-    browser.shows("Line 4")?;
+    browser.wait_for_text("Line 4")?;
     browser.run("document.querySelector('#findings a').click()")?;
     let selected = "return document.activeElement.value.slice(
         document.activeElement.selectionStart, document.activeElement.selectionEnd)";
     let selected = browser.run(selected)?;
     ensure!(selected == "    colour: red", "{selected}");
-    browser.picture("findings")?;
+    browser.save_screenshot("findings")?;
     write("")?;
     browser.run("document.querySelector('button[value=plan]').click()")?;
-    browser.shows("+ service shop_till")?;
-    browser.picture("plan")?;
+    browser.wait_for_text("+ service shop_till")?;
+    browser.save_screenshot("plan")?;
     browser.run("document.querySelector('button[value=deploy]').click()")?;
     eventually("the services are shown", WAIT_LIMIT, || {
         let place = browser.run("return location.pathname")?;
         ensure!(place == "/page/services", "{place}");
         Ok(())
     })?;
-    browser.shows("shop_till")
+    browser.wait_for_text("shop_till")
 }
 
-fn hears_of_events(browser: &Browser, node: &LocalNode, base: &str) -> Result<()> {
-    browser.go(&format!("{base}/events?kind=service"))?;
-    sees(browser, "shop_till remove", || {
+fn check_live_events(browser: &Browser, node: &LocalNode, base: &str) -> Result<()> {
+    browser.goto(&format!("{base}/events?kind=service"))?;
+    wait_for_live_text(browser, "shop_till remove", || {
         run(node, "service rm shop_till").map(drop)
     })?;
-    browser.picture("events").map(drop)
+    browser.save_screenshot("events").map(drop)
 }
 
 /// Runs `happens` and waits until the page shows `text` without reloading.
-fn sees(browser: &Browser, text: &str, happens: impl FnOnce() -> Result<()>) -> Result<()> {
+fn wait_for_live_text(
+    browser: &Browser,
+    text: &str,
+    happens: impl FnOnce() -> Result<()>,
+) -> Result<()> {
     browser.run("window.stays = true")?;
     happens()?;
-    browser.shows(text)?;
+    browser.wait_for_text(text)?;
     let stays = browser.run("return window.stays")?;
     ensure!(stays == true, "the page was reloaded");
-    let complaints = browser.complaints()?;
-    ensure!(complaints.is_empty(), "{complaints:#?}");
+    let console_errors = browser.console_errors()?;
+    ensure!(console_errors.is_empty(), "{console_errors:#?}");
     Ok(())
 }
 
-fn follows_an_update(browser: &Browser, node: &LocalNode, base: &str) -> Result<()> {
-    browser.go(&format!("{base}/services/web"))?;
+fn check_update_progress(browser: &Browser, node: &LocalNode, base: &str) -> Result<()> {
+    browser.goto(&format!("{base}/services/web"))?;
     let update = "service update -d --image web:2 --update-delay 2s --update-monitor 200ms web";
-    sees(browser, "update: ", || run(node, update).map(drop))?;
-    browser.picture("update")?;
-    sees(browser, "completed: update completed", || Ok(()))
+    wait_for_live_text(browser, "update: ", || run(node, update).map(drop))?;
+    browser.save_screenshot("update")?;
+    wait_for_live_text(browser, "completed: update completed", || Ok(()))
 }
 
-fn follows_a_loss(browser: &Browser, local: &Local, base: &str) -> Result<()> {
-    browser.go(&format!("{base}/nodes"))?;
+fn check_node_loss(browser: &Browser, local: &Local, base: &str) -> Result<()> {
+    browser.goto(&format!("{base}/nodes"))?;
     let tasks = |which: &str| {
         format!("[...document.querySelectorAll('{which}')].map((it) => it.href + it.textContent)")
     };
@@ -266,33 +273,33 @@ fn follows_a_loss(browser: &Browser, local: &Local, base: &str) -> Result<()> {
         window.before = new Set({})",
         tasks(".tasks a")
     ))?;
-    sees(browser, "down", || local[2].kill())?;
+    wait_for_live_text(browser, "down", || local[2].kill())?;
     eventually("what changed is marked", WAIT_LIMIT, || {
         let marked = browser.run(&format!("return {}", tasks(".came")))?;
         ensure!(marked != Value::Array(Vec::new()), "nothing is");
         Ok(())
     })?;
-    browser.picture("loss")?;
+    browser.save_screenshot("loss")?;
     let unchanged = format!(
         "return {}.filter((it) => window.before.has(it))",
         tasks(".came")
     );
     let unchanged = browser.run(&unchanged)?;
     ensure!(unchanged == Value::Array(Vec::new()), "{unchanged} too");
-    browser.go(base)?;
-    browser.shows("1 down")
+    browser.goto(base)?;
+    browser.wait_for_text("1 down")
 }
 
 /// Scales a service through the confirmation page, after its dry run.
 fn scales(browser: &Browser, base: &str) -> Result<()> {
-    browser.go(&format!("{base}/services/web/scale?replicas=8"))?;
-    browser.shows("web.8")?;
+    browser.goto(&format!("{base}/services/web/scale?replicas=8"))?;
+    browser.wait_for_text("web.8")?;
     browser.run("document.querySelector('button.main').click()")?;
-    browser.shows("8/8")
+    browser.wait_for_text("8/8")
 }
 
 /// Signs in over TLS with only a link and no client certificate.
-fn comes_from_elsewhere(browser: &Browser, node: &LocalNode) -> Result<()> {
+fn check_remote_sign_in(browser: &Browser, node: &LocalNode) -> Result<()> {
     let address = node.address();
     let (_, port) = address.rsplit_once(':').context("no port")?;
     run(node, &format!("swarm update --api-port {port}"))?;
@@ -300,10 +307,10 @@ fn comes_from_elsewhere(browser: &Browser, node: &LocalNode) -> Result<()> {
         std::net::TcpStream::connect(&address)?;
         Ok(())
     })?;
-    let base = browser.enter(node, "https://")?;
-    browser.go(&format!("{base}/services"))?;
-    browser.shows("3 services")?;
-    browser.picture("elsewhere").map(drop)
+    let base = browser.sign_in(node, "https://")?;
+    browser.goto(&format!("{base}/services"))?;
+    browser.wait_for_text("3 services")?;
+    browser.save_screenshot("elsewhere").map(drop)
 }
 
 /// Replaces the text of each named field by typing.
@@ -328,17 +335,17 @@ fn signs_in_with_a_password(browser: &Browser, node: &LocalNode) -> Result<()> {
     let user = json!({"Name": "alice", "Role": "operator", "Password": "correct horse"});
     node.api().post("/swarmr/v1/users/create", &user)?;
     activate(browser, "Sign out")?;
-    browser.shows("Password")?;
+    browser.wait_for_text("Password")?;
     inspect(browser, "sign-in")?;
     fill(browser, &[("name", "alice"), ("password", "correct horse")])?;
     browser.press(ENTER)?;
-    browser.shows("Signed in as alice (operator)")
+    browser.wait_for_text("Signed in as alice (operator)")
 }
 
 fn creates_a_service(browser: &Browser, base: &str) -> Result<()> {
-    browser.go(&format!("{base}/services"))?;
+    browser.goto(&format!("{base}/services"))?;
     activate(browser, "Create service")?;
-    browser.shows("Create a service")?;
+    browser.wait_for_text("Create a service")?;
     inspect(browser, "create")?;
     let fields = [
         ("name", "shop"),
@@ -350,38 +357,38 @@ fn creates_a_service(browser: &Browser, base: &str) -> Result<()> {
     ];
     fill(browser, &fields)?;
     browser.press(ENTER)?;
-    browser.shows("invalid size")?;
+    browser.wait_for_text("invalid size")?;
     inspect(browser, "create-error")?;
     fill(browser, &[("memory-limit", "256m")])?;
     browser.press(ENTER)?;
-    browser.shows("+ orders:/data")?;
+    browser.wait_for_text("+ orders:/data")?;
     inspect(browser, "create-preview")?;
     activate(browser, "Create service")?;
-    browser.shows("1/1")?;
-    browser.shows("COLOUR=blue")?;
+    browser.wait_for_text("1/1")?;
+    browser.wait_for_text("COLOUR=blue")?;
     inspect(browser, "application")?;
-    browser.go(&format!("{base}/routes"))?;
+    browser.goto(&format!("{base}/routes"))?;
     inspect(browser, "routes")?;
     activate(browser, "shop.test")?;
-    browser.shows("shop.1 on")?;
+    browser.wait_for_text("shop.1 on")?;
     inspect(browser, "route")
 }
 
 fn edits_a_service(browser: &Browser, base: &str) -> Result<()> {
-    browser.go(&format!("{base}/services/shop/edit"))?;
+    browser.goto(&format!("{base}/services/shop/edit"))?;
     inspect(browser, "edit")?;
     fill(
         browser,
         &[("env", "MODE=live\nCOLOUR=red"), ("image", "shop:2")],
     )?;
     browser.press(ENTER)?;
-    browser.shows("− COLOUR=blue")?;
+    browser.wait_for_text("− COLOUR=blue")?;
     inspect(browser, "edit-preview")?;
     activate(browser, "Apply changes")?;
-    browser.shows("completed: update completed")?;
-    browser.shows("COLOUR=red")?;
-    browser.go(base)?;
-    browser.shows("image shop:1 to shop:2")?;
+    browser.wait_for_text("completed: update completed")?;
+    browser.wait_for_text("COLOUR=red")?;
+    browser.goto(base)?;
+    browser.wait_for_text("image shop:1 to shop:2")?;
     inspect(browser, "deployments")
 }
 
@@ -390,21 +397,21 @@ fn moves_and_backs_up_a_volume(browser: &Browser, local: &Local, base: &str) -> 
     let source = local.iter().find(|node| data(node).exists());
     let source = source.context("no node has the volume")?;
     std::fs::write(data(source).join("first"), "one pair of socks")?;
-    browser.go(&format!("{base}/volumes/orders"))?;
+    browser.goto(&format!("{base}/volumes/orders"))?;
     inspect(browser, "volume")?;
-    browser.go(&format!("{base}/volumes/orders/move"))?;
+    browser.goto(&format!("{base}/volumes/orders/move"))?;
     activate(browser, "Preview")?;
-    browser.shows("The data will be copied")?;
+    browser.wait_for_text("The data will be copied")?;
     inspect(browser, "move")?;
     browser.run("document.querySelector('button.main').click()")?;
-    browser.shows("Last move")?;
-    browser.shows("completed")?;
+    browser.wait_for_text("Last move")?;
+    browser.wait_for_text("completed")?;
     inspect(browser, "moved")?;
     // Only the moved copy can now provide the file.
     std::fs::remove_file(data(source).join("first"))?;
-    browser.go(&format!("{base}/volumes/orders/backup"))?;
+    browser.goto(&format!("{base}/volumes/orders/backup"))?;
     inspect(browser, "backup")?;
-    let archive = browser.run_to_answer(
+    let archive = browser.run_async(
         "const body = new URLSearchParams(new FormData(document.querySelector('main form')));
         fetch(location.href, {method: 'POST', body}).then((it) => it.text()).then(arguments[0]);",
     )?;

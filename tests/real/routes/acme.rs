@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use testhosts::{Host, Hosts, eventually, unpacked};
+use testhosts::{Host, Hosts, eventually, unpack_package};
 
 use super::{all_answer, create_web, curl, swarmr};
 use crate::real::{WAIT_LIMIT, cluster, leader};
@@ -97,7 +97,7 @@ fn start_pebble(host: &Host) -> Result<(PathBuf, PathBuf)> {
         "PEBBLE_VA_NOSLEEP=1".to_owned(),
         // The renewal must answer a challenge too.
         "PEBBLE_AUTHZREUSE=0".to_owned(),
-        format!("{}/usr/bin/pebble", unpacked("pebble")?.display()),
+        format!("{}/usr/bin/pebble", unpack_package("pebble")?.display()),
         format!("-config={folder}/pebble.json"),
     ];
     host.launch("pebble", &words)?;

@@ -7,7 +7,7 @@ use super::{all_answer, curl, status};
 use crate::real::cluster;
 
 #[test]
-fn the_example_stacks_do_what_the_manual_says() {
+fn example_stacks_work_as_documented() {
     let hosts = cluster(1).unwrap();
     examples(&hosts).unwrap();
 }

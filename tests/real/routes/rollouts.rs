@@ -85,10 +85,10 @@ fn update_status(host: &Host, field: &str) -> Result<String> {
     Ok(value.unwrap_or_default().to_owned())
 }
 
-fn reaches(host: &Host, wanted: &str) -> Result<()> {
-    eventually(wanted, WAIT_LIMIT, || {
+fn reaches(host: &Host, expected: &str) -> Result<()> {
+    eventually(expected, WAIT_LIMIT, || {
         let state = update_status(host, "State")?;
-        ensure!(state == wanted, "{}", update_status(host, "Message")?);
+        ensure!(state == expected, "{}", update_status(host, "Message")?);
         Ok(())
     })
 }

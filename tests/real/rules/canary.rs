@@ -6,9 +6,9 @@ use anyhow::{Result, ensure};
 use testhosts::{Host, IMAGE_WEB_1, IMAGE_WEB_2};
 
 use super::Rule;
-use super::stage::Stage;
+use super::stage::TestCluster;
 use super::web::serve;
-use crate::real::{all_answered, published};
+use crate::real::{check_no_failed_requests, published};
 
 pub(super) const RULES: &[Rule] = &[("steps: promote, pause, resume", steps)];
 pub(super) const EXTENDED_RULES: &[Rule] = &[
@@ -18,106 +18,109 @@ pub(super) const EXTENDED_RULES: &[Rule] = &[
 ];
 
 /// Returns the number of running containers of version 1 and of version 2.
-fn versions(stage: &Stage) -> Result<(usize, usize)> {
-    let running = stage.running("web")?;
+fn versions(cluster: &TestCluster) -> Result<(usize, usize)> {
+    let running = cluster.running("web")?;
     let of = |image: &str| running.iter().filter(|it| it.image == image).count();
     Ok((of(IMAGE_WEB_1), of(IMAGE_WEB_2)))
 }
 
 /// Waits until the versions have these counts, and checks that the counts stay stable for a while.
-pub(super) fn rests(stage: &Stage, wanted: (usize, usize)) -> Result<()> {
-    stage.until(&format!("{wanted:?} of the versions run"), || {
-        let now = versions(stage)?;
-        ensure!(now == wanted, "{now:?} do");
+pub(super) fn wait_for_stable_versions(
+    cluster: &TestCluster,
+    expected: (usize, usize),
+) -> Result<()> {
+    cluster.until(&format!("{expected:?} of the versions run"), || {
+        let now = versions(cluster)?;
+        ensure!(now == expected, "{now:?} do");
         Ok(())
     })?;
-    stage.stays(Duration::from_millis(500), || {
-        let now = versions(stage)?;
+    cluster.consistently(Duration::from_millis(500), || {
+        let now = versions(cluster)?;
         ensure!(
-            now == wanted,
-            "the update advanced: {now:?} are running, expected {wanted:?}"
+            now == expected,
+            "the update advanced: {now:?} are running, expected {expected:?}"
         );
         Ok(())
     })
 }
 
-fn steps(stage: &Stage) -> Result<String> {
-    let probe = serve(stage, 6, "--update-order start-first")?;
-    stage.swarmr("service update --quiet --image web:2 --update-steps 1,50%,100% web")?;
-    rests(stage, (5, 1))?;
-    stage.swarmr("service promote --quiet web")?;
-    rests(stage, (3, 3))?;
-    let both = all_answered(&probe)?;
+fn steps(cluster: &TestCluster) -> Result<String> {
+    let probe = serve(cluster, 6, "--update-order start-first")?;
+    cluster.swarmr("service update --quiet --image web:2 --update-steps 1,50%,100% web")?;
+    wait_for_stable_versions(cluster, (5, 1))?;
+    cluster.swarmr("service promote --quiet web")?;
+    wait_for_stable_versions(cluster, (3, 3))?;
+    let both = check_no_failed_requests(&probe)?;
     ensure!(both.versions.len() == 2, "{:?} answered", both.versions);
     // Add a delay, to leave time for pausing after the first of the last three.
-    stage.swarmr("service update --detach --quiet --update-delay 4s web")?;
-    stage.swarmr("service promote --detach web")?;
-    stage.until("the first of them is new", || {
-        let now = versions(stage)?;
+    cluster.swarmr("service update --detach --quiet --update-delay 4s web")?;
+    cluster.swarmr("service promote --detach web")?;
+    cluster.until("the first of them is new", || {
+        let now = versions(cluster)?;
         ensure!(now == (2, 4), "{now:?} run");
         Ok(())
     })?;
-    stage.swarmr("service pause web")?;
-    stage.update_is("web", "paused")?;
-    stage.swarmr("service update --detach --quiet --update-delay 0s web")?;
-    rests(stage, (2, 4))?;
-    stage.swarmr("service resume --quiet web")?;
-    stage.all_of_image("web", IMAGE_WEB_2, 6)?;
-    stage.update_is("web", "completed")?;
-    let after = all_answered(&probe)?;
+    cluster.swarmr("service pause web")?;
+    cluster.update_is("web", "paused")?;
+    cluster.swarmr("service update --detach --quiet --update-delay 0s web")?;
+    wait_for_stable_versions(cluster, (2, 4))?;
+    cluster.swarmr("service resume --quiet web")?;
+    cluster.all_of_image("web", IMAGE_WEB_2, 6)?;
+    cluster.update_is("web", "completed")?;
+    let after = check_no_failed_requests(&probe)?;
     Ok(format!(
         "5+1, promoted: 3+3, paused at 2+4, resumed: 0+6; {} requests, 0 failed",
         both.sent + after.sent
     ))
 }
 
-fn to_the_end(stage: &Stage) -> Result<String> {
-    let probe = serve(stage, 6, "--update-order start-first")?;
-    stage.swarmr("service update --quiet --image web:2 --update-steps 1,50%,100% web")?;
-    rests(stage, (5, 1))?;
-    stage.swarmr("service promote --full --quiet web")?;
-    stage.all_of_image("web", IMAGE_WEB_2, 6)?;
-    stage.update_is("web", "completed")?;
-    let window = all_answered(&probe)?;
+fn to_the_end(cluster: &TestCluster) -> Result<String> {
+    let probe = serve(cluster, 6, "--update-order start-first")?;
+    cluster.swarmr("service update --quiet --image web:2 --update-steps 1,50%,100% web")?;
+    wait_for_stable_versions(cluster, (5, 1))?;
+    cluster.swarmr("service promote --full --quiet web")?;
+    cluster.all_of_image("web", IMAGE_WEB_2, 6)?;
+    cluster.update_is("web", "completed")?;
+    let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "5+1, promoted once: 0+6; {} requests, 0 failed",
         window.sent
     ))
 }
 
-fn timed_steps(stage: &Stage) -> Result<String> {
-    let _probe = serve(stage, 4, "--update-parallelism 0")?;
-    stage.swarmr("service update --detach --quiet --image web:2 --update-steps 1:3s,100% web")?;
-    stage.until("the first step", || {
-        let now = versions(stage)?;
+fn timed_steps(cluster: &TestCluster) -> Result<String> {
+    let _probe = serve(cluster, 4, "--update-parallelism 0")?;
+    cluster.swarmr("service update --detach --quiet --image web:2 --update-steps 1:3s,100% web")?;
+    cluster.until("the first step", || {
+        let now = versions(cluster)?;
         ensure!(now == (3, 1), "{now:?} run");
         Ok(())
     })?;
-    let all = stage.all_of_image("web", IMAGE_WEB_2, 4)?;
+    let all = cluster.all_of_image("web", IMAGE_WEB_2, 4)?;
     Ok(format!("3+1, then automatically {all:?} of web:2"))
 }
 
 /// An update's progress is in the replicated state, so it survives the leader's death.
-fn leader_lost(stage: &Stage) -> Result<String> {
-    let probe = serve(stage, 4, "--update-order start-first")?;
-    stage.swarmr("service update --quiet --image web:2 --update-steps 1,50%,100% web")?;
-    rests(stage, (3, 1))?;
-    let leader = stage.leader()?;
+fn leader_lost(cluster: &TestCluster) -> Result<String> {
+    let probe = serve(cluster, 4, "--update-order start-first")?;
+    cluster.swarmr("service update --quiet --image web:2 --update-steps 1,50%,100% web")?;
+    wait_for_stable_versions(cluster, (3, 1))?;
+    let leader = cluster.leader()?;
     // Exclude the dead daemon's host, whose load-balancing tables become stale.
     let living = |host: &Host| host.name() != leader.name();
-    probe.aim(published(&stage.hosts, living));
+    probe.set_targets(published(&cluster.hosts, living));
     leader.kill_daemon()?;
-    stage.another_leads(leader)?;
-    rests(stage, (3, 1))?;
+    cluster.wait_for_new_leader(leader)?;
+    wait_for_stable_versions(cluster, (3, 1))?;
     leader.start_daemon(&[])?;
-    stage.until("the next step", || {
-        stage.swarmr("service promote --detach web")
+    cluster.until("the next step", || {
+        cluster.swarmr("service promote --detach web")
     })?;
-    rests(stage, (2, 2))?;
-    stage.swarmr("service promote --quiet web")?;
-    stage.all_of_image("web", IMAGE_WEB_2, 4)?;
-    stage.update_is("web", "completed")?;
-    let window = all_answered(&probe)?;
+    wait_for_stable_versions(cluster, (2, 2))?;
+    cluster.swarmr("service promote --quiet web")?;
+    cluster.all_of_image("web", IMAGE_WEB_2, 4)?;
+    cluster.update_is("web", "completed")?;
+    let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "3+1 with {} and after it was killed, promoted: 2+2, 0+4; {} requests, 0 failed",
         leader.name(),

@@ -6,11 +6,11 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use testhosts::unpacked;
+use testhosts::unpack_package;
 
 use super::journal::Journal;
-use super::stage::{Managers, Stage};
-use super::web::stage_with_app_network;
+use super::stage::{Managers, TestCluster};
+use super::web::cluster_with_app_network;
 
 const MEMBER: &str = r#"name=$(hostname)
 exec /shared/etcd --name $name --data-dir /data/etcd --logger zap --log-level error \
@@ -32,73 +32,76 @@ const HEALTH: &str = "http=2379/health,period=1s,timeout=3s,failures=2";
 
 #[test]
 fn etcd_keeps_its_data_and_its_quorum() {
-    let stage = stage_with_app_network(Managers::Three).unwrap();
-    let result = run(&stage);
+    let cluster = cluster_with_app_network(Managers::Three).unwrap();
+    let result = run(&cluster);
     if result.is_err() {
-        println!("{}", stage.scene());
-        println!("{:?}", stage.tried("service logs --tail 15 etcd"));
+        println!("{}", cluster.diagnostics());
+        println!("{:?}", cluster.try_swarmr("service logs --tail 15 etcd"));
     }
-    stage.hosts.explain(result).unwrap();
+    cluster.hosts.explain(result).unwrap();
 }
 
-fn run(stage: &Stage) -> Result<()> {
+fn run(cluster: &TestCluster) -> Result<()> {
     let journal = Journal::new()?;
     for (package, program) in [("etcd-server", "etcd"), ("etcd-client", "etcdctl")] {
-        let source = unpacked(package)?.join("usr/bin").join(program);
+        let source = unpack_package(package)?.join("usr/bin").join(program);
         fs::copy(source, journal.directory().join(program))?;
     }
     journal.script("member", MEMBER)?;
     journal.script("writer", WRITER)?;
     let common = format!("--network app --mount {}", journal.mount());
     // No member is healthy alone, so they must start together.
-    stage.swarmr(&format!(
+    cluster.swarmr(&format!(
         "service create --name etcd --replicas 3 --ordered --ordered-parallel-start {common} \
          --slot-volume data:/data --min-available 2 --readiness-probe {HEALTH} --update-monitor 1s \
          --startup-probe grpc=2379,period=1s,failures=120 --restart-delay 1s tools:latest /shared/member"
     ))?;
-    stage.spread("etcd", [1, 1, 1])?;
-    stage.create(
+    cluster.spread("etcd", [1, 1, 1])?;
+    cluster.create(
         "writer",
         &format!("{common} --constraint node.hostname==h1 tools:latest /shared/writer"),
     )?;
-    has_all_keys(stage, &journal, "the bootstrap")?;
+    has_all_keys(cluster, &journal, "the bootstrap")?;
 
-    let before = stage.ids("etcd")?;
-    with_quorum(stage, "service update --env-add VERSION=2 etcd")?;
+    let before = cluster.ids("etcd")?;
+    with_quorum(cluster, "service update --env-add VERSION=2 etcd")?;
     ensure!(
-        stage.ids("etcd")?.is_disjoint(&before),
+        cluster.ids("etcd")?.is_disjoint(&before),
         "a member was not updated"
     );
-    has_all_keys(stage, &journal, "a rolling update")?;
+    has_all_keys(cluster, &journal, "a rolling update")?;
 
     // The timeout stops the member of h2, which cannot move without its volume. The budget then
     // keeps the member of h3 running beyond its own timeout.
-    with_quorum(stage, "node drain --wait --timeout 1s h2")?;
-    stage.spread("etcd", [1, 0, 1])?;
-    stage.swarmr("node drain --timeout 1s h3")?;
-    stage.says("etcd", "budget")?;
-    stage.stays(Duration::from_secs(5), || {
-        ensure!(stage.counts("etcd")? == [1, 0, 1], "the budget was broken");
+    with_quorum(cluster, "node drain --wait --timeout 1s h2")?;
+    cluster.spread("etcd", [1, 0, 1])?;
+    cluster.swarmr("node drain --timeout 1s h3")?;
+    cluster.wait_for_task_reason("etcd", "budget")?;
+    cluster.consistently(Duration::from_secs(5), || {
+        ensure!(
+            cluster.counts("etcd")? == [1, 0, 1],
+            "the budget was broken"
+        );
         Ok(())
     })?;
-    stage.swarmr("node activate h3")?;
-    stage.swarmr("node activate h2")?;
-    has_all_keys(stage, &journal, "two drains")?;
+    cluster.swarmr("node activate h3")?;
+    cluster.swarmr("node activate h2")?;
+    has_all_keys(cluster, &journal, "two drains")?;
 
-    with_quorum(stage, "node drain --wait --move-volumes h3")?;
-    stage.counted("etcd", "3, none on h3", |counts| counts[0] + counts[1] == 3)?;
-    has_all_keys(stage, &journal, "a drain that moved a member")
+    with_quorum(cluster, "node drain --wait --move-volumes h3")?;
+    cluster.counted("etcd", "3, none on h3", |counts| counts[0] + counts[1] == 3)?;
+    has_all_keys(cluster, &journal, "a drain that moved a member")
 }
 
 /// Runs a command, during which at least two members must always run.
-fn with_quorum(stage: &Stage, command: &str) -> Result<()> {
-    let hosts = &stage.hosts;
+fn with_quorum(cluster: &TestCluster, command: &str) -> Result<()> {
+    let hosts = &cluster.hosts;
     std::thread::scope(|scope| {
         let script = format!("timeout 180 swarmr {command}");
         let work = scope.spawn(move || hosts[0].sh(&script)?.ok());
         while !work.is_finished() {
             // The hosts are listed in turn, so a single low count can be an artefact.
-            let is_low = || Ok::<_, anyhow::Error>(stage.running("etcd")?.len() < 2);
+            let is_low = || Ok::<_, anyhow::Error>(cluster.running("etcd")?.len() < 2);
             ensure!(!(is_low()? && is_low()?), "{command} stopped two members");
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -107,18 +110,18 @@ fn with_quorum(stage: &Stage, command: &str) -> Result<()> {
 }
 
 /// Checks that writes continue, and that each member has every acknowledged key in its own store.
-fn has_all_keys(stage: &Stage, journal: &Journal, after: &str) -> Result<()> {
+fn has_all_keys(cluster: &TestCluster, journal: &Journal, after: &str) -> Result<()> {
     let before = journal.lines()?.len();
-    let written = stage.until(&format!("writes continue after {after}"), || {
+    let written = cluster.until(&format!("writes continue after {after}"), || {
         let lines = journal.lines()?;
         ensure!(lines.len() >= before + 3, "{before} keys so far");
         Ok(lines)
     })?;
     for slot in 1..=3 {
-        let member = stage.slot("etcd", slot)?;
-        stage.until(&format!("member {slot} has all keys after {after}"), || {
+        let member = cluster.slot("etcd", slot)?;
+        cluster.until(&format!("member {slot} has all keys after {after}"), || {
             let query = "/shared/etcdctl get --consistency s --prefix --keys-only key";
-            let stored = stage.exec(&member, query)?;
+            let stored = cluster.exec(&member, query)?;
             let stored: BTreeSet<&str> = stored.lines().collect();
             let missing = written.iter().filter(|key| !stored.contains(key.as_str()));
             let missing: Vec<_> = missing.collect();
@@ -126,8 +129,8 @@ fn has_all_keys(stage: &Stage, journal: &Journal, after: &str) -> Result<()> {
             Ok(())
         })?;
     }
-    stage.until("all members are ready", || {
-        let replicas = stage.swarmr("service ls --filter name=etcd --format '{{.Replicas}}'")?;
+    cluster.until("all members are ready", || {
+        let replicas = cluster.swarmr("service ls --filter name=etcd --format '{{.Replicas}}'")?;
         ensure!(replicas.starts_with("3/3"), "{replicas}");
         Ok(())
     })?;

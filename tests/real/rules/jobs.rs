@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::eventually;
 
 use super::Rule;
-use super::stage::{Container, Stage};
+use super::stage::{Container, TestCluster};
 
 pub(super) const RULES: &[Rule] = &[(
     "a job reaches its completions within its concurrency limit",
@@ -26,16 +26,16 @@ pub(super) const END: Rule = ("the schedule has run it", scheduled);
 const DUE_WITHIN: Duration = Duration::from_secs(120);
 
 /// Counts a service's containers by host. All must have exited with this code.
-fn ended(stage: &Stage, service: &str, code: i64) -> Result<[usize; 3]> {
+fn ended(cluster: &TestCluster, service: &str, code: i64) -> Result<[usize; 3]> {
     let mut counts = [0; 3];
-    for container in stage.containers(service)? {
+    for container in cluster.containers(service)? {
         ensure!(
             container.state == "exited",
             "{} is {}",
             container.name,
             container.state
         );
-        let state = &stage.inspect(&container)?["State"];
+        let state = &cluster.inspect(&container)?["State"];
         ensure!(
             state["ExitCode"] == code,
             "{} ended with {}",
@@ -49,47 +49,47 @@ fn ended(stage: &Stage, service: &str, code: i64) -> Result<[usize; 3]> {
 
 /// Returns the number, state, cause and completed tasks of each run from `service runs`, newest
 /// first.
-fn runs(stage: &Stage, service: &str) -> Result<Vec<String>> {
+fn runs(cluster: &TestCluster, service: &str) -> Result<Vec<String>> {
     let format = "{{.Run}} {{.State}} {{.Cause}} {{.Tasks}}";
-    let listed = stage.swarmr(&format!("service runs --format '{format}' {service}"))?;
+    let listed = cluster.swarmr(&format!("service runs --format '{format}' {service}"))?;
     Ok(listed
         .lines()
         .map(|line| line.trim_end().to_owned())
         .collect())
 }
 
-fn replicated(stage: &Stage) -> Result<String> {
-    stage.create(
+fn replicated(cluster: &TestCluster) -> Result<String> {
+    cluster.create(
         "import",
         "--mode replicated-job --replicas 6 --max-concurrent 2 tools:latest \
          sh -c 'until [ -e /tmp/go ]; do sleep 0.1; done'",
     )?;
     for _ in 0..3 {
-        let both = stage.until("two run at a time", || {
-            let running = stage.running("import")?;
+        let both = cluster.until("two run at a time", || {
+            let running = cluster.running("import")?;
             ensure!(running.len() == 2, "{} do", running.len());
             Ok(running)
         })?;
         for container in &both {
-            stage.let_finish(container)?;
+            cluster.let_finish(container)?;
         }
-        stage.until("both end", || {
-            let running = stage.ids("import")?;
+        cluster.until("both end", || {
+            let running = cluster.ids("import")?;
             let left = both.iter().filter(|it| running.contains(&it.id)).count();
             ensure!(left == 0, "{left} run");
             Ok(())
         })?;
     }
-    let runs = stage.until("the run is completed", || {
-        let runs = runs(stage, "import")?;
+    let runs = cluster.until("the run is completed", || {
+        let runs = runs(cluster, "import")?;
         ensure!(runs == ["0 completed created 6"], "{runs:?}");
         Ok(runs)
     })?;
-    let counts = ended(stage, "import", 0)?;
+    let counts = ended(cluster, "import", 0)?;
     let sum: usize = counts.iter().sum();
     ensure!(sum == 6, "{counts:?} containers have exited");
-    let containers = stage.containers("import")?;
-    let most = most_at_once(stage, &containers)?;
+    let containers = cluster.containers("import")?;
+    let most = max_concurrency(cluster, &containers)?;
     ensure!(most == 2, "{most} ran at a time");
     Ok(format!(
         "{counts:?} have exited with 0, {most} at a time by the engines' clock; runs: {runs:?}"
@@ -97,11 +97,11 @@ fn replicated(stage: &Stage) -> Result<String> {
 }
 
 /// Returns the maximum number of containers that ran concurrently, by their engines' timestamps.
-fn most_at_once(stage: &Stage, containers: &[Container]) -> Result<usize> {
+fn max_concurrency(cluster: &TestCluster, containers: &[Container]) -> Result<usize> {
     // At equal times, an exit sorts before a start.
     let mut moments: BTreeMap<(String, bool), i64> = BTreeMap::new();
     for container in containers {
-        let (from, to) = stage.lifetime(container)?;
+        let (from, to) = cluster.lifetime(container)?;
         *moments.entry((from, true)).or_default() += 1;
         *moments.entry((to, false)).or_default() -= 1;
     }
@@ -114,16 +114,16 @@ fn most_at_once(stage: &Stage, containers: &[Container]) -> Result<usize> {
     Ok(usize::try_from(most)?)
 }
 
-fn failing(stage: &Stage) -> Result<String> {
-    let failed = stage.tried(
+fn failing(cluster: &TestCluster) -> Result<String> {
+    let failed = cluster.try_swarmr(
         "service create --quiet --name wrong --mode replicated-job --restart-max-attempts 1 \
          --restart-delay 100ms tools:latest sh -c 'exit 7'",
     )?;
     ensure!(failed.code == Some(10), "{failed}");
-    let counts = ended(stage, "wrong", 7)?;
+    let counts = ended(cluster, "wrong", 7)?;
     let sum: usize = counts.iter().sum();
     ensure!(sum == 2, "{counts:?} containers have exited");
-    let runs = runs(stage, "wrong")?;
+    let runs = runs(cluster, "wrong")?;
     ensure!(
         runs.len() == 1 && runs[0].starts_with("0 failed"),
         "{runs:?}"
@@ -133,16 +133,16 @@ fn failing(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn global(stage: &Stage) -> Result<String> {
-    stage.swarmr("node pause h2")?;
-    stage.swarmr(
+fn global(cluster: &TestCluster) -> Result<String> {
+    cluster.swarmr("node pause h2")?;
+    cluster.swarmr(
         "service create --quiet --name scrub --mode global-job tools:latest sh -c 'exit 0'",
     )?;
-    let two = ended(stage, "scrub", 0)?;
+    let two = ended(cluster, "scrub", 0)?;
     ensure!(two == [1, 0, 1], "{two:?} have exited");
-    stage.swarmr("node activate h2")?;
-    let three = stage.until("one has exited on each node", || {
-        let counts = ended(stage, "scrub", 0)?;
+    cluster.swarmr("node activate h2")?;
+    let three = cluster.until("one has exited on each node", || {
+        let counts = ended(cluster, "scrub", 0)?;
         ensure!(counts == [1, 1, 1], "{counts:?}");
         Ok(counts)
     })?;
@@ -151,21 +151,21 @@ fn global(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn another_run(stage: &Stage) -> Result<String> {
-    stage.swarmr(
+fn another_run(cluster: &TestCluster) -> Result<String> {
+    cluster.swarmr(
         "service create --quiet --name again --mode replicated-job --replicas 2 tools:latest \
          sh -c 'exit 0'",
     )?;
-    let first: usize = ended(stage, "again", 0)?.iter().sum();
-    stage.swarmr("service run-now --quiet again")?;
-    let second: usize = ended(stage, "again", 0)?.iter().sum();
-    stage.swarmr("service update --quiet --force again")?;
-    let third: usize = ended(stage, "again", 0)?.iter().sum();
+    let first: usize = ended(cluster, "again", 0)?.iter().sum();
+    cluster.swarmr("service run-now --quiet again")?;
+    let second: usize = ended(cluster, "again", 0)?.iter().sum();
+    cluster.swarmr("service update --quiet --force again")?;
+    let third: usize = ended(cluster, "again", 0)?.iter().sum();
     ensure!(
         (first, second, third) == (2, 4, 6),
         "{first}, {second}, {third} have exited"
     );
-    let runs = runs(stage, "again")?;
+    let runs = runs(cluster, "again")?;
     ensure!(
         runs == [
             "2 completed updated 2",
@@ -179,70 +179,70 @@ fn another_run(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn by_hand(stage: &Stage) -> Result<String> {
-    stage.create(
+fn by_hand(cluster: &TestCluster) -> Result<String> {
+    cluster.create(
         "backup",
         "--mode cron-job --schedule @yearly --concurrency forbid tools:latest",
     )?;
-    let none = stage.containers("backup")?.len();
-    stage.swarmr("service run-now --detach backup")?;
-    let one = stage.counted("backup", "one", |counts| counts.iter().sum::<usize>() == 1)?;
-    let before = stage.ids("backup")?;
-    let refused = stage.tried("service run-now --detach backup")?;
+    let none = cluster.containers("backup")?.len();
+    cluster.swarmr("service run-now --detach backup")?;
+    let one = cluster.counted("backup", "one", |counts| counts.iter().sum::<usize>() == 1)?;
+    let before = cluster.ids("backup")?;
+    let refused = cluster.try_swarmr("service run-now --detach backup")?;
     ensure!(refused.code == Some(4), "{refused}");
     let allow = |what: &str| {
-        stage.swarmr(&format!(
+        cluster.swarmr(&format!(
             "service update --detach --quiet --concurrency {what} backup"
         ))
     };
     allow("allow")?;
-    stage.swarmr("service run-now --detach backup")?;
-    let both = stage.counted("backup", "two", |counts| counts.iter().sum::<usize>() == 2)?;
-    let before = &stage.ids("backup")? | &before;
+    cluster.swarmr("service run-now --detach backup")?;
+    let both = cluster.counted("backup", "two", |counts| counts.iter().sum::<usize>() == 2)?;
+    let before = &cluster.ids("backup")? | &before;
     ensure!(before.len() == 2, "the first run was stopped");
     allow("replace")?;
-    stage.swarmr("service run-now --detach backup")?;
-    let other = stage.counted("backup", "another one", |counts| {
+    cluster.swarmr("service run-now --detach backup")?;
+    let other = cluster.counted("backup", "another one", |counts| {
         counts.iter().sum::<usize>() == 1
-            && stage
+            && cluster
                 .ids("backup")
                 .is_ok_and(|ids| ids.is_disjoint(&before))
     })?;
-    let runs = runs(stage, "backup")?;
+    let runs = runs(cluster, "backup")?;
     ensure!(none == 0 && runs.len() == 3, "{none} at first; {runs:?}");
     Ok(format!(
         "{none} until it is requested, then {one:?}, a second is refused; with allow {both:?}; with replace only another: {other:?}; runs: {runs:?}"
     ))
 }
 
-fn begin_schedule(stage: &Stage) -> Result<String> {
-    stage.keep("tick");
+fn begin_schedule(cluster: &TestCluster) -> Result<String> {
+    cluster.keep("tick");
     // Avoid h2, which may be draining when the schedule fires. A task that is moved would exit
     // twice.
-    stage.create(
+    cluster.create(
         "tick",
         "--mode cron-job --schedule '* * * * *' --replicas 2 --constraint node.hostname!=h2 \
          tools:latest sh -c 'exit 0'",
     )?;
-    let next = stage.swarmr("service explain tick")?;
+    let next = cluster.swarmr("service explain tick")?;
     Ok(next)
 }
 
-fn scheduled(stage: &Stage) -> Result<String> {
+fn scheduled(cluster: &TestCluster) -> Result<String> {
     let (counts, runs) = eventually("the schedule runs it", DUE_WITHIN, || {
-        let runs = runs(stage, "tick")?;
+        let runs = runs(cluster, "tick")?;
         ensure!(
             runs.iter().any(|run| run.ends_with("completed schedule 2")),
             "{runs:?}"
         );
         // The next minute's run may be half finished.
-        let counts = ended(stage, "tick", 0)?;
+        let counts = ended(cluster, "tick", 0)?;
         let sum: usize = counts.iter().sum();
         ensure!(sum >= 2 && sum.is_multiple_of(2), "{counts:?} have exited");
         Ok((counts, runs))
     })?;
-    let first = stage.containers("tick")?;
-    let (started, _) = stage.lifetime(&first[0])?;
+    let first = cluster.containers("tick")?;
+    let (started, _) = cluster.lifetime(&first[0])?;
     Ok(format!(
         "{counts:?} have exited with 0, the first began at {started}; runs: {runs:?}"
     ))

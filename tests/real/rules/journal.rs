@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use tempfile::TempDir;
 
-use super::stage::Stage;
+use super::stage::TestCluster;
 
 pub(super) struct Journal(TempDir);
 
@@ -48,15 +48,15 @@ impl Journal {
     }
 
     /// Waits for as many lines as `expected` has, checks them, and empties the journal.
-    pub(super) fn shows(&self, stage: &Stage, expected: &[&str]) -> Result<()> {
-        let lines = self.take(stage, expected.len())?;
+    pub(super) fn shows(&self, cluster: &TestCluster, expected: &[&str]) -> Result<()> {
+        let lines = self.take(cluster, expected.len())?;
         ensure!(lines == expected, "{lines:?} instead of {expected:?}");
         Ok(())
     }
 
     /// Waits for at least `count` lines, and empties the journal.
-    pub(super) fn take(&self, stage: &Stage, count: usize) -> Result<Vec<String>> {
-        let lines = stage.until(&format!("the journal has {count} lines"), || {
+    pub(super) fn take(&self, cluster: &TestCluster, count: usize) -> Result<Vec<String>> {
+        let lines = cluster.until(&format!("the journal has {count} lines"), || {
             let lines = self.lines()?;
             ensure!(lines.len() >= count, "it has {lines:?}");
             Ok(lines)

@@ -28,23 +28,23 @@ use std::panic::resume_unwind;
 use std::time::Instant;
 
 use anyhow::Result;
-use stage::Stage;
+use stage::TestCluster;
 
 /// A rule's name and the function that verifies it. The function returns what it observed.
-type Rule = (&'static str, fn(&Stage) -> Result<String>);
+type Rule = (&'static str, fn(&TestCluster) -> Result<String>);
 
 /// Runs rules in sequence. With `--nocapture`, it prints each rule's observations. Failures are
 /// printed last, below the hosts' logs, because people read the end of a long output.
-fn show(stage: Stage, rules: &[Rule]) {
+fn run_rules(cluster: TestCluster, rules: &[Rule]) {
     let mut failed = Vec::new();
     let names: BTreeSet<_> = rules.iter().map(|(name, _)| name).collect();
     assert_eq!(names.len(), rules.len(), "two rules have the same name");
     for (name, rule) in rules {
         let began = Instant::now();
-        let seen = rule(&stage);
-        let scene = seen.as_ref().err().map(|_| stage.scene());
+        let seen = rule(&cluster);
+        let diagnostics = seen.as_ref().err().map(|_| cluster.diagnostics());
         // Clean up after a failure too, for the next rule.
-        let cleared = stage.clear();
+        let cleared = cluster.clear();
         let took = began.elapsed().as_secs_f64();
         if let Ok(seen) = &seen {
             println!("{took:5.1} s  {name}: {seen}");
@@ -53,16 +53,16 @@ fn show(stage: Stage, rules: &[Rule]) {
             println!("{took:5.1} s  {name}: FAILED: {error:#}");
             failed.push(format!("{name}: {error:#}"));
         }
-        if let Some(scene) = scene {
-            println!("{scene}");
+        if let Some(diagnostics) = diagnostics {
+            println!("{diagnostics}");
         }
     }
     if failed.is_empty() {
         return;
     }
-    println!("{}", stage.hosts.logs());
+    println!("{}", cluster.hosts.logs());
     // Drop the hosts before panicking, so that they print no logs after the summary.
-    drop(stage);
+    drop(cluster);
     let summary = format!(
         "{} of {} rules are not shown:\n{}",
         failed.len(),

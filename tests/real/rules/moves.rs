@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::eventually;
 
-use super::stage::{Container, Managers, Stage};
-use super::web::{fewest, serve, stage_with_app_network};
-use super::{Rule, jobs, show};
-use crate::real::{all_answered, recorded_as_running};
+use super::stage::{Container, Managers, TestCluster};
+use super::web::{cluster_with_app_network, fewest, serve};
+use super::{Rule, jobs, run_rules};
+use crate::real::{check_no_failed_requests, recorded_as_running};
 
 const EXTENDED_RULES: &[Rule] = &[
     ("a drain is a rolling move, stop-first", stop_first),
@@ -36,67 +36,67 @@ const REBALANCED_WITHIN: Duration = Duration::from_secs(150);
 
 #[test]
 fn jobs_run_and_a_new_node_gets_its_share_of_tasks() {
-    let stage = Stage::of_two().unwrap();
-    show(stage, &[&BEGIN, jobs::RULES, &END].concat());
+    let cluster = TestCluster::of_two().unwrap();
+    run_rules(cluster, &[&BEGIN, jobs::RULES, &END].concat());
 }
 
 #[test]
 fn extended_job_and_drain_rules() {
-    let stage = stage_with_app_network(Managers::One).unwrap();
-    show(stage, &[jobs::EXTENDED_RULES, EXTENDED_RULES].concat());
+    let cluster = cluster_with_app_network(Managers::One).unwrap();
+    run_rules(cluster, &[jobs::EXTENDED_RULES, EXTENDED_RULES].concat());
 }
 
 /// Drains h2, which has some of the six tasks of `web`, and returns the observations.
-fn drained(stage: &Stage, flags: &str, at_least: usize) -> Result<String> {
-    let probe = serve(stage, 6, &format!("--update-parallelism 2 {flags}"))?;
-    let before = stage.spread("web", [2, 2, 2])?;
+fn drained(cluster: &TestCluster, flags: &str, at_least: usize) -> Result<String> {
+    let probe = serve(cluster, 6, &format!("--update-parallelism 2 {flags}"))?;
+    let before = cluster.spread("web", [2, 2, 2])?;
     let drain = "node drain --wait --timeout 60s --quiet h2";
-    let (fewest, after) = fewest(stage, 6, || {
-        stage.swarmr(drain)?;
+    let (fewest, after) = fewest(cluster, 6, || {
+        cluster.swarmr(drain)?;
         // h2 is empty, but the last replacements may still be starting on other nodes.
-        let left = stage.counts("web")?[1];
+        let left = cluster.counts("web")?[1];
         ensure!(left == 0, "{left} run on h2 once it is drained");
-        stage.spread("web", [3, 0, 3])
+        cluster.spread("web", [3, 0, 3])
     })?;
     ensure!(
         fewest >= at_least,
         "{fewest} containers served at a time, not {at_least}"
     );
-    let window = all_answered(&probe)?;
+    let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "{before:?} to {after:?}, {fewest} of 6 or more served; {} requests, 0 failed",
         window.sent
     ))
 }
 
-fn stop_first(stage: &Stage) -> Result<String> {
-    drained(stage, "--update-order stop-first", 4)
+fn stop_first(cluster: &TestCluster) -> Result<String> {
+    drained(cluster, "--update-order stop-first", 4)
 }
 
-fn start_first(stage: &Stage) -> Result<String> {
-    drained(stage, "--update-order start-first", 6)
+fn start_first(cluster: &TestCluster) -> Result<String> {
+    drained(cluster, "--update-order start-first", 6)
 }
 
 /// Global tasks leave last, because other tasks may depend on them, for example on a log agent.
-fn global_last(stage: &Stage) -> Result<String> {
-    stage.create("agent", "--mode global tools:latest")?;
-    stage.spread("agent", [1, 1, 1])?;
-    let probe = serve(stage, 6, "--update-order start-first --update-delay 1s")?;
-    let before = stage.spread("web", [2, 2, 2])?;
+fn global_last(cluster: &TestCluster) -> Result<String> {
+    cluster.create("agent", "--mode global tools:latest")?;
+    cluster.spread("agent", [1, 1, 1])?;
+    let probe = serve(cluster, 6, "--update-order start-first --update-delay 1s")?;
+    let before = cluster.spread("web", [2, 2, 2])?;
     let on_h2 = |service: &str| -> Result<Vec<Container>> {
-        let mut running = stage.running(service)?;
+        let mut running = cluster.running(service)?;
         running.retain(|container| container.host == 1);
         Ok(running)
     };
     let agent = on_h2("agent")?;
     let web = on_h2("web")?;
-    stage.swarmr("node drain --wait --timeout 60s --quiet h2")?;
-    let agents = stage.spread("agent", [1, 0, 1])?;
-    let after = stage.spread("web", [3, 0, 3])?;
-    let (_, agent_end) = stage.lifetime(&agent[0])?;
+    cluster.swarmr("node drain --wait --timeout 60s --quiet h2")?;
+    let agents = cluster.spread("agent", [1, 0, 1])?;
+    let after = cluster.spread("web", [3, 0, 3])?;
+    let (_, agent_end) = cluster.lifetime(&agent[0])?;
     let mut ends = Vec::new();
     for container in &web {
-        let (_, end) = stage.lifetime(container)?;
+        let (_, end) = cluster.lifetime(container)?;
         ensure!(
             agent_end > end,
             "agent ended at {agent_end}, {} at {end}",
@@ -105,7 +105,7 @@ fn global_last(stage: &Stage) -> Result<String> {
         ends.push(end[11..23].to_owned());
     }
     ends.sort();
-    let window = all_answered(&probe)?;
+    let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "web {before:?} to {after:?}: on h2 its two ended at {ends:?}, agent at {:?}, now {agents:?}; \
          {} requests, 0 failed",
@@ -114,29 +114,29 @@ fn global_last(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn rebalance(stage: &Stage) -> Result<String> {
-    stage.swarmr("node pause h2")?;
-    let probe = serve(stage, 4, "--update-order start-first")?;
-    let paused = stage.spread("web", [2, 0, 2])?;
-    stage.swarmr("node activate h2")?;
-    let ids = stage.ids("web")?;
-    stage.stays(Duration::from_secs(1), || {
-        ensure!(stage.ids("web")? == ids, "a task moved without a request");
+fn rebalance(cluster: &TestCluster) -> Result<String> {
+    cluster.swarmr("node pause h2")?;
+    let probe = serve(cluster, 4, "--update-order start-first")?;
+    let paused = cluster.spread("web", [2, 0, 2])?;
+    cluster.swarmr("node activate h2")?;
+    let ids = cluster.ids("web")?;
+    cluster.consistently(Duration::from_secs(1), || {
+        ensure!(cluster.ids("web")? == ids, "a task moved without a request");
         Ok(())
     })?;
     // Tasks on a paused node stay there.
-    stage.swarmr("node pause h1")?;
-    stage.swarmr("service scale --detach web=6")?;
-    let scaled = stage.spread("web", [2, 2, 2])?;
-    stage.swarmr("service scale --detach web=9")?;
-    let uneven = stage.counted("web", "9, 2 on h1", |[h1, h2, h3]| h1 == 2 && h2 + h3 == 7)?;
-    stage.swarmr("node activate h1")?;
-    let (fewest, even) = fewest(stage, 9, || {
-        stage.swarmr("service rebalance web")?;
-        stage.spread("web", [3, 3, 3])
+    cluster.swarmr("node pause h1")?;
+    cluster.swarmr("service scale --detach web=6")?;
+    let scaled = cluster.spread("web", [2, 2, 2])?;
+    cluster.swarmr("service scale --detach web=9")?;
+    let uneven = cluster.counted("web", "9, 2 on h1", |[h1, h2, h3]| h1 == 2 && h2 + h3 == 7)?;
+    cluster.swarmr("node activate h1")?;
+    let (fewest, even) = fewest(cluster, 9, || {
+        cluster.swarmr("service rebalance web")?;
+        cluster.spread("web", [3, 3, 3])
     })?;
     ensure!(fewest >= 9, "{fewest} containers served at a time, not 9");
-    let window = all_answered(&probe)?;
+    let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "h2 paused: {paused:?}, activated: nothing moves; h1 paused and scaled to 6: {scaled:?}, \
          to 9: {uneven:?}; rebalanced: {even:?}, never fewer than {fewest}; {} requests, 0 failed",
@@ -144,17 +144,17 @@ fn rebalance(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn blocked(stage: &Stage) -> Result<String> {
-    stage.create("only", "--constraint node.hostname==h2 tools:latest")?;
-    let before = stage.spread("only", [0, 1, 0])?;
-    recorded_as_running(&stage.hosts[0], "only", 1)?;
-    let ids = stage.ids("only")?;
-    stage.swarmr("node drain h2")?;
-    let reason = stage.says("only", "cannot leave its node")?;
-    ensure!(stage.ids("only")? == ids, "it was stopped anyway");
-    let listed = stage.swarmr("node drain --wait --timeout 1s --quiet h2")?;
+fn blocked(cluster: &TestCluster) -> Result<String> {
+    cluster.create("only", "--constraint node.hostname==h2 tools:latest")?;
+    let before = cluster.spread("only", [0, 1, 0])?;
+    recorded_as_running(&cluster.hosts[0], "only", 1)?;
+    let ids = cluster.ids("only")?;
+    cluster.swarmr("node drain h2")?;
+    let reason = cluster.wait_for_task_reason("only", "cannot leave its node")?;
+    ensure!(cluster.ids("only")? == ids, "it was stopped anyway");
+    let listed = cluster.swarmr("node drain --wait --timeout 1s --quiet h2")?;
     ensure!(listed == "h2", "{listed}");
-    let after = stage.counts("only")?;
+    let after = cluster.counts("only")?;
     ensure!(after == [0, 0, 0], "{after:?} run after the timeout");
     Ok(format!(
         "{before:?} stays ({}), after the timeout {after:?}",
@@ -162,19 +162,19 @@ fn blocked(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn begin_auto(stage: &Stage) -> Result<String> {
-    stage.keep("auto");
-    stage.create(
+fn begin_auto(cluster: &TestCluster) -> Result<String> {
+    cluster.keep("auto");
+    cluster.create(
         "auto",
         "--replicas 4 --rebalance auto --constraint node.hostname!=h2 tools:latest",
     )?;
-    let before = stage.spread("auto", [4, 0, 0])?;
-    stage.create("each", "--mode global tools:latest")?;
-    let two = stage.spread("each", [1, 1, 0])?;
-    stage.join(2)?;
-    let three = stage.spread("each", [1, 1, 1])?;
-    stage.stays(Duration::from_secs(1), || {
-        let now = stage.counts("auto")?;
+    let before = cluster.spread("auto", [4, 0, 0])?;
+    cluster.create("each", "--mode global tools:latest")?;
+    let two = cluster.spread("each", [1, 1, 0])?;
+    cluster.join(2)?;
+    let three = cluster.spread("each", [1, 1, 1])?;
+    cluster.consistently(Duration::from_secs(1), || {
+        let now = cluster.counts("auto")?;
         ensure!(now == before, "{now:?} at once");
         Ok(())
     })?;
@@ -183,14 +183,14 @@ fn begin_auto(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn auto(stage: &Stage) -> Result<String> {
+fn auto(cluster: &TestCluster) -> Result<String> {
     let even = eventually("[2, 0, 2] of auto", REBALANCED_WITHIN, || {
-        let now = stage.counts("auto")?;
+        let now = cluster.counts("auto")?;
         ensure!(now == [2, 0, 2], "{now:?}");
         Ok(now)
     })?;
     // Each move leaves an exited container behind.
-    let moves = stage.containers("auto")?.len() - 4;
+    let moves = cluster.containers("auto")?.len() - 4;
     ensure!(moves == 2, "{moves} tasks were moved");
     Ok(format!("{even:?} after {moves} moves"))
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::journal::Journal;
-use super::stage::{Managers, Stage};
-use super::web::stage_with_app_network;
-use super::{Rule, sharing, show};
+use super::stage::{Managers, TestCluster};
+use super::web::cluster_with_app_network;
+use super::{Rule, run_rules, sharing};
 
 const RULES: &[Rule] = &[
     ("slots start upwards, and stop downwards", ordered),
@@ -18,29 +18,29 @@ const EXTENDED_RULES: &[Rule] = &[("surge and unavailability as percentages", pe
 
 #[test]
 fn tasks_are_ordered_and_namespaces_share_the_cluster() {
-    show(
-        stage_with_app_network(Managers::One).unwrap(),
+    run_rules(
+        cluster_with_app_network(Managers::One).unwrap(),
         &[RULES, sharing::RULES].concat(),
     );
 }
 
 #[test]
 fn extended_ordering_and_sharing_rules() {
-    show(
-        stage_with_app_network(Managers::One).unwrap(),
+    run_rules(
+        cluster_with_app_network(Managers::One).unwrap(),
         &[EXTENDED_RULES, sharing::EXTENDED_RULES].concat(),
     );
 }
 
 /// Creates a service whose tasks note when they start, become ready and stop, by host name.
-fn create_noting(stage: &Stage, name: &str, flags: &str) -> Result<Journal> {
+fn create_with_journal(cluster: &TestCluster, name: &str, flags: &str) -> Result<Journal> {
     let journal = Journal::new()?;
     journal.script(
         "serve",
         "name=$(hostname); trap 'sleep 0.5; note $name stops; exit' TERM; note $name starts\n\
          sleep 1; note $name ready; : >/tmp/ready; idle",
     )?;
-    stage.swarmr(&format!(
+    cluster.swarmr(&format!(
         "service create --name {name} --network app --mount {} --update-monitor 500ms \
          --readiness-probe 'period=1s,cmd=[ -e /tmp/ready ]' {flags} tools:latest /shared/serve",
         journal.mount()
@@ -48,9 +48,9 @@ fn create_noting(stage: &Stage, name: &str, flags: &str) -> Result<Journal> {
     Ok(journal)
 }
 
-fn ordered(stage: &Stage) -> Result<String> {
-    let journal = create_noting(
-        stage,
+fn ordered(cluster: &TestCluster) -> Result<String> {
+    let journal = create_with_journal(
+        cluster,
         "db",
         "--ordered --replicas 3 --slot-volume data:/data",
     )?;
@@ -62,31 +62,34 @@ fn ordered(stage: &Stage) -> Result<String> {
                 .collect::<Vec<_>>()
         };
         let lines: Vec<String> = slots.iter().flat_map(of_slot).collect();
-        journal.shows(stage, &lines.iter().map(String::as_str).collect::<Vec<_>>())
+        journal.shows(
+            cluster,
+            &lines.iter().map(String::as_str).collect::<Vec<_>>(),
+        )
     };
     expect(&[1, 2, 3], &["starts", "ready"])?;
     for slot in 1..=3 {
-        stage.exec(&stage.slot("db", slot)?, "hostname >>/data/owner")?;
+        cluster.exec(&cluster.slot("db", slot)?, "hostname >>/data/owner")?;
     }
-    stage.swarmr("service update --env-add VERSION=2 db")?;
+    cluster.swarmr("service update --env-add VERSION=2 db")?;
     expect(&[3, 2, 1], &["stops", "starts", "ready"])?;
-    stage.swarmr("service scale db=1")?;
+    cluster.swarmr("service scale db=1")?;
     expect(&[3, 2], &["stops"])?;
-    stage.swarmr("service scale db=3")?;
+    cluster.swarmr("service scale db=3")?;
     expect(&[2, 3], &["starts", "ready"])?;
     for slot in 1..=3 {
-        let task = stage.slot("db", slot)?;
-        stage.prints(&task, "cat /data/owner", &format!("db-{slot}"))?;
-        stage.prints(&task, "getent hosts db-1 db-2 db-3 | sort -u | wc -l", "3")?;
+        let task = cluster.slot("db", slot)?;
+        cluster.wait_for_output(&task, "cat /data/owner", &format!("db-{slot}"))?;
+        cluster.wait_for_output(&task, "getent hosts db-1 db-2 db-3 | sort -u | wc -l", "3")?;
     }
     Ok("each slot kept its name and its volume".to_owned())
 }
 
-fn recreate(stage: &Stage) -> Result<String> {
-    let journal = create_noting(stage, "app", "--replicas 3 --update-recreate")?;
-    journal.take(stage, 6)?;
-    stage.swarmr("service update --env-add VERSION=2 app")?;
-    let lines = journal.take(stage, 9)?;
+fn recreate(cluster: &TestCluster) -> Result<String> {
+    let journal = create_with_journal(cluster, "app", "--replicas 3 --update-recreate")?;
+    journal.take(cluster, 6)?;
+    cluster.swarmr("service update --env-add VERSION=2 app")?;
+    let lines = journal.take(cluster, 9)?;
     ensure!(
         lines[..3].iter().all(|line| line.ends_with("stops")),
         "{lines:?}"
@@ -94,12 +97,12 @@ fn recreate(stage: &Stage) -> Result<String> {
     Ok("three stopped before the first started".to_owned())
 }
 
-fn percentages(stage: &Stage) -> Result<String> {
+fn percentages(cluster: &TestCluster) -> Result<String> {
     let flags = "--replicas 4 --update-max-surge 25% --update-max-unavailable 25%";
-    let journal = create_noting(stage, "app", flags)?;
-    journal.take(stage, 8)?;
-    stage.swarmr("service update --env-add VERSION=2 app")?;
-    let lines = journal.take(stage, 12)?;
+    let journal = create_with_journal(cluster, "app", flags)?;
+    journal.take(cluster, 8)?;
+    cluster.swarmr("service update --env-add VERSION=2 app")?;
+    let lines = journal.take(cluster, 12)?;
     let mut ready = 4;
     let mut fewest = 4;
     // As in Kubernetes, tasks that are stopping do not count towards the surge.
@@ -120,30 +123,30 @@ fn percentages(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn taints(stage: &Stage) -> Result<String> {
+fn taints(cluster: &TestCluster) -> Result<String> {
     let run = || -> Result<String> {
-        stage.swarmr("node update --taint-add gpu=yes:NoSchedule --label-add zone=c h3")?;
-        stage.swarmr("node update --label-add zone=b h2")?;
-        stage.create("plain", "--mode global tools:latest")?;
-        stage.create(
+        cluster.swarmr("node update --taint-add gpu=yes:NoSchedule --label-add zone=c h3")?;
+        cluster.swarmr("node update --label-add zone=b h2")?;
+        cluster.create("plain", "--mode global tools:latest")?;
+        cluster.create(
             "tolerant",
             "--mode global --toleration gpu --constraint 'node.labels.zone in (b,c)' tools:latest",
         )?;
-        stage.spread("plain", [1, 1, 0])?;
-        stage.spread("tolerant", [0, 1, 1])?;
-        stage.create("stuck", "--constraint node.labels.zone==c tools:latest")?;
-        let reason = stage.says("stuck", "taint")?;
-        stage.swarmr("node update --taint-add gpu:NoExecute h2")?;
-        stage.spread("plain", [1, 0, 0])?;
-        stage.stays(Duration::from_secs(1), || {
-            ensure!(stage.counts("tolerant")? == [0, 1, 1], "it was evicted");
+        cluster.spread("plain", [1, 1, 0])?;
+        cluster.spread("tolerant", [0, 1, 1])?;
+        cluster.create("stuck", "--constraint node.labels.zone==c tools:latest")?;
+        let reason = cluster.wait_for_task_reason("stuck", "taint")?;
+        cluster.swarmr("node update --taint-add gpu:NoExecute h2")?;
+        cluster.spread("plain", [1, 0, 0])?;
+        cluster.consistently(Duration::from_secs(1), || {
+            ensure!(cluster.counts("tolerant")? == [0, 1, 1], "it was evicted");
             Ok(())
         })?;
         Ok(reason)
     };
     let result = run();
     for node in ["h2", "h3"] {
-        stage.tried(&format!("node update --taint-rm gpu {node}"))?;
+        cluster.try_swarmr(&format!("node update --taint-rm gpu {node}"))?;
     }
     result
 }

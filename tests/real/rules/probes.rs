@@ -8,9 +8,9 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::Host;
 
 use super::journal::Journal;
-use super::stage::{Container, Managers, Stage};
-use super::web::stage_with_app_network;
-use super::{Rule, show, task_files};
+use super::stage::{Container, Managers, TestCluster};
+use super::web::cluster_with_app_network;
+use super::{Rule, run_rules, task_files};
 
 const RULES: &[Rule] = &[
     ("a task that is not ready gets no traffic", readiness),
@@ -20,16 +20,16 @@ const EXTENDED_RULES: &[Rule] = &[("an update stops at a task that is not ready"
 
 #[test]
 fn probes_and_files_act_inside_containers() {
-    show(
-        stage_with_app_network(Managers::Three).unwrap(),
+    run_rules(
+        cluster_with_app_network(Managers::Three).unwrap(),
         &[RULES, task_files::RULES].concat(),
     );
 }
 
 #[test]
 fn extended_probe_and_file_rules() {
-    show(
-        stage_with_app_network(Managers::Three).unwrap(),
+    run_rules(
+        cluster_with_app_network(Managers::Three).unwrap(),
         &[EXTENDED_RULES, task_files::EXTENDED_RULES].concat(),
     );
 }
@@ -53,12 +53,12 @@ fn answers(run: impl Fn(&str) -> Result<String>, request: &str) -> Result<BTreeS
 }
 
 /// Waits until the VIP, the published port, the route and DNS lead to exactly these slots.
-fn served_by(stage: &Stage, client: &Container, slots: &[&str]) -> Result<()> {
-    let outside: &Host = &stage.hosts[1];
-    let node = stage.hosts[2].address();
-    let in_task = |script: &str| stage.exec(client, script);
+fn served_by(cluster: &TestCluster, client: &Container, slots: &[&str]) -> Result<()> {
+    let outside: &Host = &cluster.hosts[1];
+    let node = cluster.hosts[2].address();
+    let in_task = |script: &str| cluster.exec(client, script);
     let on_host = |script: &str| outside.sh(script)?.ok();
-    stage.until(&format!("{slots:?} serve"), || {
+    cluster.until(&format!("{slots:?} serve"), || {
         for (path, servers) in [
             ("the VIP", answers(in_task, "wget -qO- web")?),
             (
@@ -81,11 +81,11 @@ fn served_by(stage: &Stage, client: &Container, slots: &[&str]) -> Result<()> {
     })
 }
 
-fn readiness(stage: &Stage) -> Result<String> {
+fn readiness(cluster: &TestCluster) -> Result<String> {
     let journal = Journal::new()?;
     fs::write(journal.directory().join("nginx.conf"), NGINX)?;
-    stage.create("client", "--network app tools:latest")?;
-    stage.create(
+    cluster.create("client", "--network app tools:latest")?;
+    cluster.create(
         "web",
         &format!(
             "--network app --replicas 2 --hostname 'slot{{{{.Task.Slot}}}}' --publish 8080:80 \
@@ -95,28 +95,28 @@ fn readiness(stage: &Stage) -> Result<String> {
             journal.mount()
         ),
     )?;
-    let client = stage.only("client")?;
-    let first = stage.slot("web", 1)?;
-    served_by(stage, &client, &["slot1", "slot2"])?;
-    let before = stage.ids("web")?;
-    stage.exec(&first, ": >/tmp/unready")?;
-    served_by(stage, &client, &["slot2"])?;
-    let tasks = stage.swarmr("service ps --no-trunc web")?;
+    let client = cluster.only("client")?;
+    let first = cluster.slot("web", 1)?;
+    served_by(cluster, &client, &["slot1", "slot2"])?;
+    let before = cluster.ids("web")?;
+    cluster.exec(&first, ": >/tmp/unready")?;
+    served_by(cluster, &client, &["slot2"])?;
+    let tasks = cluster.swarmr("service ps --no-trunc web")?;
     ensure!(tasks.contains("503"), "the reason is not shown:\n{tasks}");
-    stage.exec(&first, "busybox rm /tmp/unready")?;
-    served_by(stage, &client, &["slot1", "slot2"])?;
-    ensure!(stage.ids("web")? == before, "a container was replaced");
+    cluster.exec(&first, "busybox rm /tmp/unready")?;
+    served_by(cluster, &client, &["slot1", "slot2"])?;
+    ensure!(cluster.ids("web")? == before, "a container was replaced");
     Ok("it left the VIP, the published port, the route and DNS, and returned".to_owned())
 }
 
-fn liveness(stage: &Stage) -> Result<String> {
+fn liveness(cluster: &TestCluster) -> Result<String> {
     let journal = Journal::new()?;
     // The port is closed during the slow start, which liveness alone would not tolerate.
     journal.script(
         "slow",
         "note starts; sleep 4; nginx -c /etc/nginx/nginx.conf & sleep 1; : >/tmp/started; idle",
     )?;
-    stage.create(
+    cluster.create(
         "slow",
         &format!(
             "--restart-delay 200ms --mount {} --startup-probe 'period=1s,failures=60,cmd=[ -e /tmp/started ]' \
@@ -124,33 +124,33 @@ fn liveness(stage: &Stage) -> Result<String> {
             journal.mount()
         ),
     )?;
-    stage.says("slow", "Running Running")?;
-    journal.shows(stage, &["starts"])?;
-    let first = stage.only("slow")?;
-    stage.exec(&first, "kill $(cat /run/nginx.pid)")?;
-    let reason = stage.says("slow", "liveness probe")?;
-    journal.shows(stage, &["starts"])?;
+    cluster.wait_for_task_reason("slow", "Running Running")?;
+    journal.shows(cluster, &["starts"])?;
+    let first = cluster.only("slow")?;
+    cluster.exec(&first, "kill $(cat /run/nginx.pid)")?;
+    let reason = cluster.wait_for_task_reason("slow", "liveness probe")?;
+    journal.shows(cluster, &["starts"])?;
     Ok(format!("it survived its slow start; then {reason}"))
 }
 
-fn update(stage: &Stage) -> Result<String> {
+fn update(cluster: &TestCluster) -> Result<String> {
     let flags = "--replicas 2 --update-max-surge 1 --update-max-unavailable 0";
     // This waits until the tasks are ready. Otherwise the update could replace one at no cost.
-    stage.swarmr(&format!(
+    cluster.swarmr(&format!(
         "service create --name web {flags} --readiness-probe tcp=80,period=1s --update-monitor 500ms \
          --stop-grace-period 1s web:1"
     ))?;
-    stage.all_of_image("web", "web:1", 2)?;
-    let before = stage.ids("web")?;
-    stage.swarmr("service update -d --image tools:latest web")?;
-    stage.counted("web", "3", |counts| counts.iter().sum::<usize>() == 3)?;
-    let reason = stage.says("web", "readiness probe")?;
-    stage.stays(Duration::from_secs(3), || {
-        let now = stage.ids("web")?;
+    cluster.all_of_image("web", "web:1", 2)?;
+    let before = cluster.ids("web")?;
+    cluster.swarmr("service update -d --image tools:latest web")?;
+    cluster.counted("web", "3", |counts| counts.iter().sum::<usize>() == 3)?;
+    let reason = cluster.wait_for_task_reason("web", "readiness probe")?;
+    cluster.consistently(Duration::from_secs(3), || {
+        let now = cluster.ids("web")?;
         ensure!(now.len() == 3 && now.is_superset(&before), "{now:?} run");
         Ok(())
     })?;
-    stage.swarmr("service update --image web:2 web")?;
-    stage.all_of_image("web", "web:2", 2).context("the fix")?;
+    cluster.swarmr("service update --image web:2 web")?;
+    cluster.all_of_image("web", "web:2", 2).context("the fix")?;
     Ok(format!("both old tasks stayed: {reason}"))
 }

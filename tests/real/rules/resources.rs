@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use testhosts::IMAGE_WEB_2;
 
 use super::Rule;
-use super::stage::{Container, Stage};
+use super::stage::{Container, TestCluster};
 
 pub(super) const RULES: &[Rule] = &[
     ("CPUs that are reserved", cpus),
@@ -36,26 +36,26 @@ pub(super) const FLAGS: [&str; 5] = [
     "--node-generic-resource=card=king",
 ];
 
-fn cpus(stage: &Stage) -> Result<String> {
-    let info = stage.hosts[0].engine()?.send("GET", "/info", "", b"")?;
+fn cpus(cluster: &TestCluster) -> Result<String> {
+    let info = cluster.hosts[0].engine()?.send("GET", "/info", "", b"")?;
     let cpus = info.json()?["NCPU"].as_f64().context("no NCPU")?;
     // One large task fills most of a node; two small ones fit.
     let large = cpus * 0.75;
     let small = cpus * 0.5;
-    stage.create(
+    cluster.create(
         "big",
         &format!("--replicas 4 --reserve-cpu {large} tools:latest"),
     )?;
-    let three = stage.spread("big", [1, 1, 1])?;
+    let three = cluster.spread("big", [1, 1, 1])?;
     let reason = "insufficient resources on 3 nodes";
-    stage.says("big", reason)?;
+    cluster.wait_for_task_reason("big", reason)?;
     let remedy = "suggestion: reserve";
-    let explained = stage.swarmr("service explain big")?;
+    let explained = cluster.swarmr("service explain big")?;
     ensure!(explained.contains(remedy), "{explained}");
-    stage.swarmr(&format!(
+    cluster.swarmr(&format!(
         "service update --detach --quiet --reserve-cpu {small} --update-parallelism 0 big"
     ))?;
-    let four = stage.counted("big", "four, at most two on each", |counts| {
+    let four = cluster.counted("big", "four, at most two on each", |counts| {
         counts.iter().sum::<usize>() == 4 && counts.iter().all(|count| *count <= 2)
     })?;
     Ok(format!(
@@ -64,8 +64,8 @@ fn cpus(stage: &Stage) -> Result<String> {
 }
 
 /// Returns an environment variable of a container.
-fn variable(stage: &Stage, container: &Container, name: &str) -> Result<String> {
-    let inspected = stage.inspect(container)?;
+fn variable(cluster: &TestCluster, container: &Container, name: &str) -> Result<String> {
+    let inspected = cluster.inspect(container)?;
     let all = inspected["Config"]["Env"].as_array().context("no Env")?;
     let value = all
         .iter()
@@ -74,17 +74,17 @@ fn variable(stage: &Stage, container: &Container, name: &str) -> Result<String> 
     Ok(value.with_context(|| format!("no {name}"))?.to_owned())
 }
 
-fn counted(stage: &Stage) -> Result<String> {
-    stage.create(
+fn counted(cluster: &TestCluster) -> Result<String> {
+    cluster.create(
         "store",
         "--replicas 3 --restart-delay 100ms --generic-resource ssd=1 tools:latest",
     )?;
-    let two = stage.spread("store", [0, 0, 2])?;
+    let two = cluster.spread("store", [0, 0, 2])?;
     let reason = "insufficient resources on 3 nodes";
-    stage.says("store", reason)?;
-    for container in stage.running("store")? {
-        let told = variable(stage, &container, "DOCKER_RESOURCE_SSD")?;
-        ensure!(told == "1", "a task was given {told}");
+    cluster.wait_for_task_reason("store", reason)?;
+    for container in cluster.running("store")? {
+        let value = variable(cluster, &container, "DOCKER_RESOURCE_SSD")?;
+        ensure!(value == "1", "a task was given {value}");
     }
     let fewer = FLAGS.map(|flag| {
         if flag.ends_with("ssd=2") {
@@ -94,28 +94,28 @@ fn counted(stage: &Stage) -> Result<String> {
         }
     });
     let restart = |flags: &[&str]| {
-        stage.hosts[2].kill_daemon()?;
-        stage.hosts[2].start_daemon(flags)
+        cluster.hosts[2].kill_daemon()?;
+        cluster.hosts[2].start_daemon(flags)
     };
     restart(&fewer)?;
-    let one = stage.spread("store", [0, 0, 1])?;
+    let one = cluster.spread("store", [0, 0, 1])?;
     restart(&FLAGS)?;
-    let again = stage.spread("store", [0, 0, 2])?;
+    let again = cluster.spread("store", [0, 0, 2])?;
     Ok(format!(
         "three, h3 has two: {two:?}, {reason:?}; it has one: {one:?}; two: {again:?}"
     ))
 }
 
-fn named(stage: &Stage) -> Result<String> {
-    stage.create(
+fn named(cluster: &TestCluster) -> Result<String> {
+    cluster.create(
         "player",
         "--replicas 2 --generic-resource card=1 tools:latest",
     )?;
-    let two = stage.spread("player", [0, 0, 2])?;
-    let cards = stage
+    let two = cluster.spread("player", [0, 0, 2])?;
+    let cards = cluster
         .running("player")?
         .iter()
-        .map(|container| variable(stage, container, "DOCKER_RESOURCE_CARD"))
+        .map(|container| variable(cluster, container, "DOCKER_RESOURCE_CARD"))
         .collect::<Result<BTreeSet<_>>>()?;
     let each = ["ace", "king"].map(str::to_owned).into();
     ensure!(cards == each, "they have {cards:?}");
@@ -123,8 +123,8 @@ fn named(stage: &Stage) -> Result<String> {
 }
 
 /// Returns a container's device nodes: the path on the host and the path inside.
-fn devices(stage: &Stage, container: &Container) -> Result<Vec<(String, String)>> {
-    let inspected = stage.inspect(container)?;
+fn devices(cluster: &TestCluster, container: &Container) -> Result<Vec<(String, String)>> {
+    let inspected = cluster.inspect(container)?;
     let devices = inspected["HostConfig"]["Devices"].as_array();
     let text = |device: &Value, key: &str| device[key].as_str().unwrap_or_default().to_owned();
     Ok(devices
@@ -134,18 +134,18 @@ fn devices(stage: &Stage, container: &Container) -> Result<Vec<(String, String)>
         .collect())
 }
 
-fn gpus(stage: &Stage) -> Result<String> {
-    stage.create(
+fn gpus(cluster: &TestCluster) -> Result<String> {
+    cluster.create(
         "train",
         "--replicas 3 --gpus 1 --update-order start-first --update-monitor 500ms tools:latest",
     )?;
-    let two = stage.spread("train", [0, 0, 2])?;
+    let two = cluster.spread("train", [0, 0, 2])?;
     let reason = "device missing or in use on 3 nodes";
-    stage.says("train", reason)?;
+    cluster.wait_for_task_reason("train", reason)?;
     let mut given = BTreeSet::new();
-    for container in stage.running("train")? {
-        for (path, inside) in devices(stage, &container)? {
-            stage.exec(&container, &format!("[ -c {inside} ] && echo x >{inside}"))?;
+    for container in cluster.running("train")? {
+        for (path, inside) in devices(cluster, &container)? {
+            cluster.exec(&container, &format!("[ -c {inside} ] && echo x >{inside}"))?;
             given.insert(path);
         }
     }
@@ -154,60 +154,60 @@ fn gpus(stage: &Stage) -> Result<String> {
         .into();
     ensure!(given == each, "they have {given:?}");
     // Both GPUs are in use, so a new task cannot get one until an old task stops.
-    let before = stage.ids("train")?;
-    stage.swarmr("service scale --quiet train=2")?;
-    stage.swarmr("service update --quiet --force train")?;
-    stage.until("two others run", || {
-        let now = stage.ids("train")?;
+    let before = cluster.ids("train")?;
+    cluster.swarmr("service scale --quiet train=2")?;
+    cluster.swarmr("service update --quiet --force train")?;
+    cluster.until("two others run", || {
+        let now = cluster.ids("train")?;
         ensure!(now.len() == 2 && now.is_disjoint(&before), "{now:?}");
         Ok(())
     })?;
-    stage.swarmr("service scale --detach train=1")?;
-    let one = stage.spread("train", [0, 0, 1])?;
-    stage.create("next", "--gpus 1 tools:latest")?;
-    let next = stage.spread("next", [0, 0, 1])?;
+    cluster.swarmr("service scale --detach train=1")?;
+    let one = cluster.spread("train", [0, 0, 1])?;
+    cluster.create("next", "--gpus 1 tools:latest")?;
+    let next = cluster.spread("next", [0, 0, 1])?;
     Ok(format!(
         "three, h3 has two: {two:?} with {given:?}, {reason:?}; two updated \
          start-first in their places; scaled to {one:?}, another service has {next:?}"
     ))
 }
 
-fn device(stage: &Stage) -> Result<String> {
-    stage.create(
+fn device(cluster: &TestCluster) -> Result<String> {
+    cluster.create(
         "modem",
         "--device /run/made/modem:/dev/modem:rw tools:latest",
     )?;
-    stage.spread("modem", [0, 0, 1])?;
-    let first = &stage.running("modem")?[0];
-    stage.exec(first, "[ -c /dev/modem ] && echo ATZ >/dev/modem")?;
-    stage.create("other", "--device /run/made/modem tools:latest")?;
-    stage.says("other", "device missing or in use on 3 nodes")?;
-    let explained = stage.swarmr("service explain other")?;
+    cluster.spread("modem", [0, 0, 1])?;
+    let first = &cluster.running("modem")?[0];
+    cluster.exec(first, "[ -c /dev/modem ] && echo ATZ >/dev/modem")?;
+    cluster.create("other", "--device /run/made/modem tools:latest")?;
+    cluster.wait_for_task_reason("other", "device missing or in use on 3 nodes")?;
+    let explained = cluster.swarmr("service explain other")?;
     ensure!(
         explained.contains("/run/made/modem is in use") && explained.contains("does not exist"),
         "{explained}"
     );
-    stage.swarmr("service rm modem")?;
-    let then = stage.spread("other", [0, 0, 1])?;
+    cluster.swarmr("service rm modem")?;
+    let then = cluster.spread("other", [0, 0, 1])?;
     Ok(format!(
         "written to in its container on h3; the second task waits with a reason, then {then:?}"
     ))
 }
 
-fn host_ports(stage: &Stage) -> Result<String> {
-    stage.create(
+fn host_ports(cluster: &TestCluster) -> Result<String> {
+    cluster.create(
         "near",
         "--replicas 4 --publish published=8090,target=80,mode=host --update-order start-first \
          --update-monitor 500ms web:1",
     )?;
-    let three = stage.spread("near", [1, 1, 1])?;
+    let three = cluster.spread("near", [1, 1, 1])?;
     let reason = "host-mode port already in use on 3 nodes";
-    stage.says("near", reason)?;
-    let first = answers(stage, "1")?;
-    stage.swarmr("service scale --quiet near=3")?;
-    stage.swarmr("service update --quiet --image web:2 --wait-timeout 60s near")?;
-    let updated = stage.all_of_image("near", IMAGE_WEB_2, 3)?;
-    let then = answers(stage, "2")?;
+    cluster.wait_for_task_reason("near", reason)?;
+    let first = answers(cluster, "1")?;
+    cluster.swarmr("service scale --quiet near=3")?;
+    cluster.swarmr("service update --quiet --image web:2 --wait-timeout 60s near")?;
+    let updated = cluster.all_of_image("near", IMAGE_WEB_2, 3)?;
+    let then = answers(cluster, "2")?;
     ensure!(updated == [1, 1, 1], "they are {updated:?}");
     Ok(format!(
         "four: {three:?}, the fourth reports {reason:?}; {first} of version 1 answered, after the update {then} of version 2"
@@ -215,12 +215,12 @@ fn host_ports(stage: &Stage) -> Result<String> {
 }
 
 /// Waits until a different container responds on port 8090 of each host, and returns their number.
-fn answers(stage: &Stage, version: &str) -> Result<usize> {
+fn answers(cluster: &TestCluster, version: &str) -> Result<usize> {
     let mut servers = BTreeSet::new();
-    for host in stage.hosts.iter() {
+    for host in cluster.hosts.iter() {
         let address = SocketAddr::from((host.address(), 8090));
-        let client = stage.hosts.client();
-        let server = stage.until(&format!("version {version} on {address}"), || {
+        let client = cluster.hosts.client();
+        let server = cluster.until(&format!("version {version} on {address}"), || {
             let reply = client.get(address, "/", std::time::Duration::from_secs(2))?;
             ensure!(
                 reply.word("version").as_deref() == Some(version),
@@ -235,25 +235,25 @@ fn answers(stage: &Stage, version: &str) -> Result<usize> {
     Ok(servers.len())
 }
 
-fn plugins(stage: &Stage) -> Result<String> {
-    stage.create(
+fn plugins(cluster: &TestCluster) -> Result<String> {
+    cluster.create(
         "logged",
         "--log-driver nowhere --update-monitor 500ms tools:latest",
     )?;
     let reason = "missing plugin on 3 nodes";
-    stage.says("logged", reason)?;
-    let none = stage.containers("logged")?.len();
+    cluster.wait_for_task_reason("logged", reason)?;
+    let none = cluster.containers("logged")?.len();
     ensure!(none == 0, "{none} containers exist");
-    stage.swarmr("service update --detach --quiet --log-driver json-file logged")?;
-    let one = stage.counted("logged", "one", |counts| counts.iter().sum::<usize>() == 1)?;
+    cluster.swarmr("service update --detach --quiet --log-driver json-file logged")?;
+    let one = cluster.counted("logged", "one", |counts| counts.iter().sum::<usize>() == 1)?;
     Ok(format!(
         "a log driver that no engine has: {reason:?}; json-file: {one:?}"
     ))
 }
 
 /// The docker CLI gets an image's platforms from its registry, so this test sets them explicitly.
-fn platforms(stage: &Stage) -> Result<String> {
-    let info = stage.hosts[0]
+fn platforms(cluster: &TestCluster) -> Result<String> {
+    let info = cluster.hosts[0]
         .engine()?
         .send("GET", "/info", "", b"")?
         .json()?;
@@ -268,14 +268,14 @@ fn platforms(stage: &Stage) -> Result<String> {
             "Mode": {"Replicated": {"Replicas": 3}},
         });
         let body = serde_json::to_vec(&spec)?;
-        let api = stage.hosts[0].swarmr_api()?;
+        let api = cluster.hosts[0].swarmr_api()?;
         api.send("POST", "/services/create", "application/json", &body)?
             .json()?;
     }
-    let native = stage.spread("native", [1, 1, 1])?;
+    let native = cluster.spread("native", [1, 1, 1])?;
     let reason = "unsupported platform on 3 nodes";
-    stage.says("alien", reason)?;
-    let alien = stage.counts("alien")?;
+    cluster.wait_for_task_reason("alien", reason)?;
+    let alien = cluster.counts("alien")?;
     ensure!(alien == [0, 0, 0], "{alien:?} run");
     Ok(format!(
         "for {own}: {native:?}; for s390x: {alien:?}, {reason:?}"

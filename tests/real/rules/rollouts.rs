@@ -6,16 +6,16 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::{Host, IMAGE_BROKEN, IMAGE_WEB_1, IMAGE_WEB_2};
 
-use super::canary::rests;
-use super::stage::{Managers, Stage};
-use super::web::{fewest, serve, stage_with_app_network};
-use super::{Rule, canary, show};
-use crate::real::{all_answered, bear_restarts, published};
+use super::canary::wait_for_stable_versions;
+use super::stage::{Managers, TestCluster};
+use super::web::{cluster_with_app_network, fewest, serve};
+use super::{Rule, canary, run_rules};
+use crate::real::{check_no_failed_requests, published, tolerate_daemon_restarts};
 
 const RULES: &[Rule] = &[
     ("a deadline for tasks that cannot be scheduled", deadline),
     ("a broken update pauses", pauses),
-    ("plan and --dry-run change nothing", rehearsals),
+    ("plan and --dry-run change nothing", dry_runs),
 ];
 const EXTENDED_RULES: &[Rule] = &[
     (
@@ -32,8 +32,8 @@ const EXTENDED_RULES: &[Rule] = &[
 ];
 
 #[test]
-fn updates_go_step_by_step_and_return() {
-    show(
+fn updates_roll_out_in_steps_and_roll_back() {
+    run_rules(
         stage(Managers::One).unwrap(),
         &[canary::RULES, RULES].concat(),
     );
@@ -41,94 +41,94 @@ fn updates_go_step_by_step_and_return() {
 
 #[test]
 fn extended_update_rules() {
-    show(
+    run_rules(
         stage(Managers::Three).unwrap(),
         &[canary::EXTENDED_RULES, EXTENDED_RULES].concat(),
     );
 }
 
-fn stage(managers: Managers) -> Result<Stage> {
-    let stage = stage_with_app_network(managers)?;
-    bear_restarts(&stage.hosts[0])?;
-    Ok(stage)
+fn stage(managers: Managers) -> Result<TestCluster> {
+    let cluster = cluster_with_app_network(managers)?;
+    tolerate_daemon_restarts(&cluster.hosts[0])?;
+    Ok(cluster)
 }
 
-fn parallelism(stage: &Stage) -> Result<String> {
-    let probe = serve(stage, 6, "--update-parallelism 2")?;
+fn parallelism(cluster: &TestCluster) -> Result<String> {
+    let probe = serve(cluster, 6, "--update-parallelism 2")?;
     let update = "service update --quiet --image web:2 web";
-    let (fewest, _) = fewest(stage, 6, || stage.swarmr(update))?;
+    let (fewest, _) = fewest(cluster, 6, || cluster.swarmr(update))?;
     ensure!((4..6).contains(&fewest), "{fewest} of 6 served at a time");
-    let all = stage.all_of_image("web", IMAGE_WEB_2, 6)?;
-    let window = all_answered(&probe)?;
+    let all = cluster.all_of_image("web", IMAGE_WEB_2, 6)?;
+    let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "stop-first, two at a time: {fewest} of 6 or more served, {all:?} of web:2; {} requests, 0 failed",
         window.sent
     ))
 }
 
-fn health(stage: &Stage) -> Result<String> {
-    let probe = serve(stage, 2, "--update-order start-first")?;
+fn health(cluster: &TestCluster) -> Result<String> {
+    let probe = serve(cluster, 2, "--update-order start-first")?;
     let check = "--health-cmd '[ -e /tmp/well ]' --health-interval 200ms --health-retries 1000 \
         --health-start-period 60s";
-    stage.swarmr(&format!(
+    cluster.swarmr(&format!(
         "service update --detach --quiet --image web:2 {check} web"
     ))?;
     for round in 1..=2 {
         // The old task stays until the new one is healthy.
-        rests(stage, (3 - round, round))?;
-        for container in stage.running("web")? {
+        wait_for_stable_versions(cluster, (3 - round, round))?;
+        for container in cluster.running("web")? {
             if container.image == IMAGE_WEB_2 {
-                stage.exec(&container, ": >/tmp/well")?;
+                cluster.exec(&container, ": >/tmp/well")?;
             }
         }
     }
-    stage.all_of_image("web", IMAGE_WEB_2, 2)?;
-    stage.update_is("web", "completed")?;
-    let window = all_answered(&probe)?;
+    cluster.all_of_image("web", IMAGE_WEB_2, 2)?;
+    cluster.update_is("web", "completed")?;
+    let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "2+1 and 1+2 until the newest was healthy, then 0+2; {} requests, 0 failed",
         window.sent
     ))
 }
 
-fn deadline(stage: &Stage) -> Result<String> {
-    let probe = serve(stage, 3, "--update-order start-first")?;
-    let before = stage.ids("web")?;
+fn deadline(cluster: &TestCluster) -> Result<String> {
+    let probe = serve(cluster, 3, "--update-order start-first")?;
+    let before = cluster.ids("web")?;
     let update = "service update --quiet --constraint-add node.labels.nowhere==1 \
         --update-progress-deadline 2s --update-failure-action";
-    let paused = stage.tried(&format!("{update} pause web"))?;
+    let paused = cluster.try_swarmr(&format!("{update} pause web"))?;
     ensure!(paused.code == Some(8), "{paused}");
-    let message = stage.update_is("web", "paused")?;
+    let message = cluster.update_is("web", "paused")?;
     ensure!(message.contains("did not run within 2s"), "{message}");
-    ensure!(stage.ids("web")? == before, "containers have changed");
-    stage.swarmr("service rollback --quiet web")?;
-    let back = stage.tried(&format!("{update} rollback web"))?;
+    ensure!(cluster.ids("web")? == before, "containers have changed");
+    cluster.swarmr("service rollback --quiet web")?;
+    let back = cluster.try_swarmr(&format!("{update} rollback web"))?;
     ensure!(back.code == Some(8), "{back}");
-    stage.update_is("web", "rollback_completed")?;
-    let window = all_answered(&probe)?;
+    cluster.update_is("web", "rollback_completed")?;
+    let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "exit 8, the 3 old containers stay; {message:?}; {} requests, 0 failed",
         window.sent
     ))
 }
 
-fn never_ready(stage: &Stage) -> Result<String> {
-    let probe = serve(stage, 2, "--update-order start-first")?;
-    let before = stage.ids("web")?;
-    let failed = stage.tried(
+fn never_ready(cluster: &TestCluster) -> Result<String> {
+    let probe = serve(cluster, 2, "--update-order start-first")?;
+    let before = cluster.ids("web")?;
+    let failed = cluster.try_swarmr(
         "service update --quiet --image web:2 --health-cmd 'exit 1' --health-interval 200ms \
          --health-retries 1000 --health-start-period 60s --update-progress-deadline 10s web",
     )?;
     ensure!(failed.code == Some(8), "{failed}");
-    let message = stage.update_is("web", "paused")?;
+    let message = cluster.update_is("web", "paused")?;
     // Even a slow host has started the container by then.
     let reason = "did not run within 10s: waiting for its health check to pass";
     ensure!(message.contains(reason), "{message}");
-    rests(stage, (2, 1))?;
-    stage.swarmr("service rollback --quiet web")?;
-    stage.all_of_image("web", IMAGE_WEB_1, 2)?;
-    ensure!(stage.ids("web")? == before, "the old ones were stopped");
-    let window = all_answered(&probe)?;
+    wait_for_stable_versions(cluster, (2, 1))?;
+    cluster.swarmr("service rollback --quiet web")?;
+    cluster.all_of_image("web", IMAGE_WEB_1, 2)?;
+    ensure!(cluster.ids("web")? == before, "the old ones were stopped");
+    let window = check_no_failed_requests(&probe)?;
     ensure!(window.versions.len() == 1, "{:?}", window.versions);
     Ok(format!(
         "exit 8 with 2+1, {reason:?}; rolled back to the same two; {} requests, 0 failed",
@@ -136,21 +136,21 @@ fn never_ready(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn pauses(stage: &Stage) -> Result<String> {
-    let probe = serve(stage, 4, "--restart-delay 1s")?;
+fn pauses(cluster: &TestCluster) -> Result<String> {
+    let probe = serve(cluster, 4, "--restart-delay 1s")?;
     let update = "service update --quiet --image web:broken --update-failure-action";
-    let paused = stage.tried(&format!("{update} pause web"))?;
+    let paused = cluster.try_swarmr(&format!("{update} pause web"))?;
     ensure!(paused.code == Some(8), "{paused}");
-    stage.update_is("web", "paused")?;
-    let running = stage.all_of_image("web", IMAGE_WEB_1, 3)?;
-    let window = all_answered(&probe)?;
-    stage.swarmr("service rollback --quiet web")?;
-    let back = stage.all_of_image("web", IMAGE_WEB_1, 4)?;
-    let failed = stage.tried(&format!("{update} rollback web"))?;
+    cluster.update_is("web", "paused")?;
+    let running = cluster.all_of_image("web", IMAGE_WEB_1, 3)?;
+    let window = check_no_failed_requests(&probe)?;
+    cluster.swarmr("service rollback --quiet web")?;
+    let back = cluster.all_of_image("web", IMAGE_WEB_1, 4)?;
+    let failed = cluster.try_swarmr(&format!("{update} rollback web"))?;
     ensure!(failed.code == Some(8), "{failed}");
-    stage.update_is("web", "rollback_completed")?;
-    let again = stage.all_of_image("web", IMAGE_WEB_1, 4)?;
-    let rolled = all_answered(&probe)?;
+    cluster.update_is("web", "rollback_completed")?;
+    let again = cluster.all_of_image("web", IMAGE_WEB_1, 4)?;
+    let rolled = check_no_failed_requests(&probe)?;
     Ok(format!(
         "paused with {running:?} of web:1, rolled back by hand to {back:?}, by itself to {again:?}; \
          {} requests, 0 failed",
@@ -160,30 +160,30 @@ fn pauses(stage: &Stage) -> Result<String> {
 
 /// One failure in four is allowed. If the count were lost with the leader, the rollback would need
 /// a third failure.
-fn counts_outlive_leader(stage: &Stage) -> Result<String> {
+fn counts_outlive_leader(cluster: &TestCluster) -> Result<String> {
     let flags = "--update-order start-first --update-delay 8s --update-failure-action rollback \
         --update-max-failure-ratio 0.3 --restart-delay 60s";
-    let probe = serve(stage, 4, flags)?;
-    let before = stage.ids("web")?;
+    let probe = serve(cluster, 4, flags)?;
+    let before = cluster.ids("web")?;
     let mut broken = BTreeSet::new();
     let mut failed = || -> Result<usize> {
-        let all = stage.containers("web")?;
+        let all = cluster.containers("web")?;
         let new = all.into_iter().filter(|it| it.image == IMAGE_BROKEN);
         // A failed task's replacement is created and then waits, so do not count it.
         let new = new.filter(|it| it.state != "created");
         broken.extend(new.map(|it| it.id));
         Ok(broken.len())
     };
-    stage.swarmr("service update --detach --quiet --image web:broken --update-monitor 5s web")?;
+    cluster.swarmr("service update --detach --quiet --image web:broken --update-monitor 5s web")?;
     // The same plan that counts the failure creates the replacement.
-    stage.says("web", "restart delay")?;
+    cluster.wait_for_task_reason("web", "restart delay")?;
     let first = failed()?;
-    let leader = stage.leader()?;
+    let leader = cluster.leader()?;
     // Exclude the dead daemon's host, whose load-balancing tables become stale.
     let living = |host: &Host| host.name() != leader.name();
-    probe.aim(published(&stage.hosts, living));
+    probe.set_targets(published(&cluster.hosts, living));
     leader.kill_daemon()?;
-    let next = stage.another_leads(leader)?;
+    let next = cluster.wait_for_new_leader(leader)?;
     let then = failed();
     leader.start_daemon(&[])?;
     let then = then?;
@@ -191,17 +191,17 @@ fn counts_outlive_leader(stage: &Stage) -> Result<String> {
         (first, then) == (1, 1),
         "{first}, then {then} had failed when it led"
     );
-    stage.until("a second one fails", || {
+    cluster.until("a second one fails", || {
         let now = failed()?;
         ensure!(now >= 2, "{now} have failed");
         Ok(())
     })?;
-    let message = stage.update_is("web", "rollback_completed")?;
+    let message = cluster.update_is("web", "rollback_completed")?;
     let all = failed()?;
     ensure!(all == 2, "{all} failed before it returned");
-    stage.all_of_image("web", IMAGE_WEB_1, 4)?;
-    ensure!(stage.ids("web")? == before, "the old ones were stopped");
-    let window = all_answered(&probe)?;
+    cluster.all_of_image("web", IMAGE_WEB_1, 4)?;
+    ensure!(cluster.ids("web")? == before, "the old ones were stopped");
+    let window = check_no_failed_requests(&probe)?;
     ensure!(window.versions.len() == 1, "{:?}", window.versions);
     Ok(format!(
         "{first} of web:broken failed with {}, another with {}: {message:?}, the same 4 of web:1; \
@@ -212,25 +212,25 @@ fn counts_outlive_leader(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn history(stage: &Stage) -> Result<String> {
+fn history(cluster: &TestCluster) -> Result<String> {
     let probe = serve(
-        stage,
+        cluster,
         3,
         "--update-parallelism 0 --update-order start-first",
     )?;
-    let update = |words: &str| stage.swarmr(&format!("service update --quiet {words} web"));
+    let update = |words: &str| cluster.swarmr(&format!("service update --quiet {words} web"));
     update("--image web:2")?;
-    stage.all_of_image("web", IMAGE_WEB_2, 3)?;
+    cluster.all_of_image("web", IMAGE_WEB_2, 3)?;
     update("--env-add A=1")?;
     let revisions = "service history --format '{{.Revision}} {{.Cause}}' web";
-    let listed = stage.swarmr(revisions)?;
+    let listed = cluster.swarmr(revisions)?;
     ensure!(listed.lines().count() == 3, "{listed}");
-    stage.swarmr("service rollback --quiet --to-revision 1 web")?;
-    let first = stage.all_of_image("web", IMAGE_WEB_1, 3)?;
-    let then = stage.swarmr(revisions)?;
-    stage.swarmr("service rollback --quiet --to-revision 2 web")?;
-    let second = stage.all_of_image("web", IMAGE_WEB_2, 3)?;
-    let window = all_answered(&probe)?;
+    cluster.swarmr("service rollback --quiet --to-revision 1 web")?;
+    let first = cluster.all_of_image("web", IMAGE_WEB_1, 3)?;
+    let then = cluster.swarmr(revisions)?;
+    cluster.swarmr("service rollback --quiet --to-revision 2 web")?;
+    let second = cluster.all_of_image("web", IMAGE_WEB_2, 3)?;
+    let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "revisions {:?}, to 1: {first:?} of web:1, to 2: {second:?} of web:2; then {:?}; {} requests, 0 failed",
         listed.lines().collect::<Vec<_>>(),
@@ -239,38 +239,38 @@ fn history(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn rehearsals(stage: &Stage) -> Result<String> {
-    let probe = serve(stage, 3, "")?;
-    let before = stage.ids("web")?;
-    let version = || stage.field("web", "{{.Version.Index}}");
+fn dry_runs(cluster: &TestCluster) -> Result<String> {
+    let probe = serve(cluster, 3, "")?;
+    let before = cluster.ids("web")?;
+    let version = || cluster.field("web", "{{.Version.Index}}");
     let at = version()?;
-    let planned = stage.swarmr("service plan --image web:2 web")?;
-    let dry = stage.swarmr("service update --dry-run --image web:2 web")?;
+    let planned = cluster.swarmr("service plan --image web:2 web")?;
+    let dry = cluster.swarmr("service update --dry-run --image web:2 web")?;
     for text in [&planned, &dry] {
         for word in ["stop", "place", "run", "update completed"] {
             ensure!(text.contains(word), "no {word:?} in: {text}");
         }
     }
-    let never = stage.swarmr("service plan --reserve-cpu 1000 web")?;
+    let never = cluster.swarmr("service plan --reserve-cpu 1000 web")?;
     ensure!(
         never.contains("insufficient resources on 3 nodes"),
         "{never}"
     );
     let made = "service create --dry-run --name never --replicas 2 tools:latest";
-    let made = stage.swarmr(made)?;
+    let made = cluster.swarmr(made)?;
     ensure!(made.contains("never.2"), "{made}");
-    let explained = stage.swarmr("service explain web")?;
+    let explained = cluster.swarmr("service explain web")?;
     ensure!(explained == "web has no pending tasks", "{explained}");
-    stage.stays(Duration::from_secs(1), || {
-        ensure!(stage.ids("web")? == before, "containers have changed");
+    cluster.consistently(Duration::from_secs(1), || {
+        ensure!(cluster.ids("web")? == before, "containers have changed");
         ensure!(
-            stage.containers("never")?.is_empty(),
+            cluster.containers("never")?.is_empty(),
             "a service was created"
         );
         Ok(())
     })?;
     ensure!(version()? == at, "the service was written");
-    let window = all_answered(&probe)?;
+    let window = check_no_failed_requests(&probe)?;
     ensure!(window.versions.len() == 1, "{:?}", window.versions);
     Ok(format!(
         "{} steps reported, the same 3 containers and version {at} before and after; {} requests, 0 failed",

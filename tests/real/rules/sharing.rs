@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use testhosts::Output;
 
 use super::Rule;
-use super::stage::Stage;
+use super::stage::TestCluster;
 
 pub(super) const RULES: &[Rule] = &[
     ("a client reaches only its own containers", isolation),
@@ -16,17 +16,17 @@ pub(super) const RULES: &[Rule] = &[
 ];
 pub(super) const EXTENDED_RULES: &[Rule] = &[("a stack is deployed into a namespace", stack)];
 
-fn total(stage: &Stage, service: &str, count: usize) -> Result<()> {
+fn total(cluster: &TestCluster, service: &str, count: usize) -> Result<()> {
     let is_right = |counts: [usize; 3]| counts.iter().sum::<usize>() == count;
-    stage
+    cluster
         .counted(service, &count.to_string(), is_right)
         .map(drop)
 }
 
 /// Returns the flags of a task that takes a `parts`-th of the CPUs of h1, and runs only there.
-fn part_of_h1(stage: &Stage, parts: u64) -> Result<String> {
+fn part_of_h1(cluster: &TestCluster, parts: u64) -> Result<String> {
     let format = "{{.Description.Resources.NanoCPUs}}";
-    let nano_cpus: u64 = stage
+    let nano_cpus: u64 = cluster
         .swarmr(&format!("node inspect -f '{format}' h1"))?
         .trim()
         .parse()?;
@@ -36,13 +36,13 @@ fn part_of_h1(stage: &Stage, parts: u64) -> Result<String> {
     ))
 }
 
-fn isolation(stage: &Stage) -> Result<String> {
-    stage.swarmr("update --api-port 2376")?;
+fn isolation(cluster: &TestCluster) -> Result<String> {
+    cluster.swarmr("update --api-port 2376")?;
     for namespace in ["red", "blue"] {
-        stage.swarmr(&format!("namespace create {namespace}"))?;
+        cluster.swarmr(&format!("namespace create {namespace}"))?;
     }
-    stage.swarmr("client create rita --role operator --grant red --output /run/rita")?;
-    let manager = &stage.hosts[0];
+    cluster.swarmr("client create rita --role operator --grant red --output /run/rita")?;
+    let manager = &cluster.hosts[0];
     let as_rita = |command: &str| -> Result<Output> {
         manager.sh(&format!(
             "export DOCKER_HOST=tcp://{}:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=/run/rita; \
@@ -61,18 +61,18 @@ fn isolation(stage: &Stage) -> Result<String> {
         .ok()?;
     for (name, node) in [("blue_near", "h1"), ("blue_far", "h2")] {
         let flags = format!("--constraint node.hostname=={node} --mount src={name},dst=/data");
-        stage.create(name, &format!("{flags} tools:latest"))?;
+        cluster.create(name, &format!("{flags} tools:latest"))?;
     }
-    let own = stage.only("red_app")?;
-    stage.prints(
-        &stage.only("red_peer")?,
+    let own = cluster.only("red_app")?;
+    cluster.wait_for_output(
+        &cluster.only("red_peer")?,
         "getent hosts app red_app | wc -l",
         "2",
     )?;
     // NET_RAW is bit 13, and would let the task forge another's address.
     let raw = "echo $((0x$(grep CapBnd /proc/1/status | cut -f2) >> 13 & 1))";
-    stage.prints(&own, raw, "0")?;
-    stage.says("red_app", "Running Running")?;
+    cluster.wait_for_output(&own, raw, "0")?;
+    cluster.wait_for_task_reason("red_app", "Running Running")?;
 
     let on_container = |id: &str| {
         [
@@ -96,7 +96,7 @@ fn isolation(stage: &Stage) -> Result<String> {
         "swarmr -H $DOCKER_HOST service exec blue_far hostname".to_owned(),
     ];
     for service in ["blue_near", "blue_far"] {
-        let other = stage.only(service)?;
+        let other = cluster.only(service)?;
         for reference in [&other.id, &other.id[..12], &other.name] {
             denied.extend(on_container(reference));
         }
@@ -124,18 +124,18 @@ fn isolation(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn quota(stage: &Stage) -> Result<String> {
-    stage.swarmr("namespace create small --quota limit-memory=64m --default-limit-memory 32m")?;
-    stage.create("small_app", "--replicas 3 tools:latest")?;
-    let reason = stage.says("small_app", "quota")?;
-    total(stage, "small_app", 2)?;
-    for container in stage.running("small_app")? {
-        let limit = &stage.inspect(&container)?["HostConfig"]["Memory"];
+fn quota(cluster: &TestCluster) -> Result<String> {
+    cluster.swarmr("namespace create small --quota limit-memory=64m --default-limit-memory 32m")?;
+    cluster.create("small_app", "--replicas 3 tools:latest")?;
+    let reason = cluster.wait_for_task_reason("small_app", "quota")?;
+    total(cluster, "small_app", 2)?;
+    for container in cluster.running("small_app")? {
+        let limit = &cluster.inspect(&container)?["HostConfig"]["Memory"];
         ensure!(*limit == 32 << 20, "the limit is {limit}");
     }
-    stage.swarmr("service update -d --update-order start-first --update-monitor 500ms --image web:1 small_app")?;
-    stage.swarmr("namespace update small --quota limit-memory=96m")?;
-    stage.all_of_image("small_app", "web:1", 3)?;
+    cluster.swarmr("service update -d --update-order start-first --update-monitor 500ms --image web:1 small_app")?;
+    cluster.swarmr("namespace update small --quota limit-memory=96m")?;
+    cluster.all_of_image("small_app", "web:1", 3)?;
     Ok(reason)
 }
 
@@ -157,9 +157,9 @@ x-swarmr:
     web: {selector: app=web, ingress: ["port=80"]}
 "#;
 
-fn stack(stage: &Stage) -> Result<String> {
-    stage.swarmr("namespace create team --default-limit-memory 32m")?;
-    let manager = &stage.hosts[0];
+fn stack(cluster: &TestCluster) -> Result<String> {
+    cluster.swarmr("namespace create team --default-limit-memory 32m")?;
+    let manager = &cluster.hosts[0];
     let file = manager.folder().join("site.yml");
     fs::write(&file, STACK)?;
     let with_file = |motd: &str, command: &str| {
@@ -168,62 +168,65 @@ fn stack(stage: &Stage) -> Result<String> {
         manager.sh(&line)?.ok()
     };
     with_file("one", "deploy")?;
-    let web = stage.only("team_site_web")?;
-    let client = stage.only("team_site_client")?;
-    stage.prints(
+    let web = cluster.only("team_site_web")?;
+    let client = cluster.only("team_site_client")?;
+    cluster.wait_for_output(
         &client,
         "wget -qO- site_front:81 | cut -d' ' -f1",
         "version=1",
     )?;
-    stage.prints(&web, "cat /etc/site/motd.txt", "one")?;
-    let version = || stage.field("team_site_client", "{{.Version.Index}}");
+    cluster.wait_for_output(&web, "cat /etc/site/motd.txt", "one")?;
+    let version = || cluster.field("team_site_client", "{{.Version.Index}}");
     let before = version()?;
     with_file("two", "deploy")?;
-    stage.prints(&web, "cat /etc/site/motd.txt", "two")?;
-    ensure!(stage.only("team_site_web")?.id == web.id, "it was replaced");
+    cluster.wait_for_output(&web, "cat /etc/site/motd.txt", "two")?;
+    ensure!(
+        cluster.only("team_site_web")?.id == web.id,
+        "it was replaced"
+    );
     ensure!(
         version()? == before,
         "the default limit counted as a change"
     );
-    stage.swarmr("-n team stack rm site")?;
+    cluster.swarmr("-n team stack rm site")?;
     // Only an empty namespace can be removed.
-    stage.until("the stack leaves nothing", || {
-        stage.swarmr("namespace rm team")
+    cluster.until("the stack leaves nothing", || {
+        cluster.swarmr("namespace rm team")
     })?;
     Ok("its selector service answered, and its config changed in place".to_owned())
 }
 
-fn shares(stage: &Stage) -> Result<String> {
-    let flags = format!("{} --replicas 6 tools:latest", part_of_h1(stage, 6)?);
-    stage.swarmr("node pause h1")?;
+fn shares(cluster: &TestCluster) -> Result<String> {
+    let flags = format!("{} --replicas 6 tools:latest", part_of_h1(cluster, 6)?);
+    cluster.swarmr("node pause h1")?;
     for (namespace, weight) in [("light", 1), ("heavy", 2)] {
-        stage.swarmr(&format!("namespace create {namespace} --weight {weight}"))?;
-        stage.create(&format!("{namespace}_app"), &flags)?;
-        stage.says(&format!("{namespace}_app"), "no suitable node")?;
+        cluster.swarmr(&format!("namespace create {namespace} --weight {weight}"))?;
+        cluster.create(&format!("{namespace}_app"), &flags)?;
+        cluster.wait_for_task_reason(&format!("{namespace}_app"), "no suitable node")?;
     }
-    stage.swarmr("node activate h1")?;
-    total(stage, "light_app", 2)?;
-    total(stage, "heavy_app", 4)?;
+    cluster.swarmr("node activate h1")?;
+    total(cluster, "light_app", 2)?;
+    total(cluster, "heavy_app", 4)?;
     Ok("weights 1 and 2 got 2 and 4 of 6 places".to_owned())
 }
 
-fn preemption(stage: &Stage) -> Result<String> {
-    let third = part_of_h1(stage, 3)?;
-    stage.create(
+fn preemption(cluster: &TestCluster) -> Result<String> {
+    let third = part_of_h1(cluster, 3)?;
+    cluster.create(
         "store",
         &format!("{third} --priority=-5 --mount src=store,dst=/data tools:latest"),
     )?;
-    let store = stage.only("store")?;
-    stage.create("batch", &format!("{third} --replicas 2 tools:latest"))?;
-    total(stage, "batch", 2)?;
-    stage.create("urgent", &format!("{third} --priority 10 tools:latest"))?;
-    total(stage, "urgent", 1)?;
-    total(stage, "batch", 1)?;
+    let store = cluster.only("store")?;
+    cluster.create("batch", &format!("{third} --replicas 2 tools:latest"))?;
+    total(cluster, "batch", 2)?;
+    cluster.create("urgent", &format!("{third} --priority 10 tools:latest"))?;
+    total(cluster, "urgent", 1)?;
+    total(cluster, "batch", 1)?;
     ensure!(
-        stage.only("store")?.id == store.id,
+        cluster.only("store")?.id == store.id,
         "the task with a volume was stopped"
     );
-    stage.swarmr("service rm urgent")?;
-    total(stage, "batch", 2)?;
+    cluster.swarmr("service rm urgent")?;
+    total(cluster, "batch", 2)?;
     Ok("one task gave way and returned; the one with a volume stayed".to_owned())
 }

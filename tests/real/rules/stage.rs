@@ -44,7 +44,7 @@ impl Container {
 }
 
 /// Returns whether a host's own daemon reports that it is the leader.
-fn leads(host: &Host) -> bool {
+fn is_leader(host: &Host) -> bool {
     let text = host.swarmr(&["node", "inspect", "self", "-f", "{{.ManagerStatus.Leader}}"]);
     text.is_ok_and(|output| output.stdout.trim() == "true")
 }
@@ -58,23 +58,23 @@ pub(super) enum Managers {
     Three,
 }
 
-pub(super) struct Stage {
+pub(super) struct TestCluster {
     pub(super) hosts: Hosts,
     /// Services that outlive the rule that created them.
     kept: RefCell<BTreeSet<String>>,
 }
 
-impl Stage {
+impl TestCluster {
     pub(super) fn new(managers: Managers) -> Result<Self> {
         Self::with_daemons(managers, |_| Ok(Vec::new()))
     }
 
     /// Creates a cluster of the manager h1 and the worker h2. h3 can join later.
     pub(super) fn of_two() -> Result<Self> {
-        let stage = Self::on_hosts(|_| Ok(Vec::new()))?;
-        init(&stage.hosts[0])?;
-        stage.join(1)?;
-        Ok(stage)
+        let cluster = Self::on_hosts(|_| Ok(Vec::new()))?;
+        init(&cluster.hosts[0])?;
+        cluster.join(1)?;
+        Ok(cluster)
     }
 
     pub(super) fn join(&self, host: usize) -> Result<()> {
@@ -86,12 +86,12 @@ impl Stage {
         managers: Managers,
         flags: impl Fn(&Host) -> Result<Vec<&'static str>> + Sync,
     ) -> Result<Self> {
-        let stage = Self::on_hosts(flags)?;
+        let cluster = Self::on_hosts(flags)?;
         match managers {
-            Managers::One => form_with_one_manager(&stage.hosts)?,
-            Managers::Three => form(&stage.hosts)?,
+            Managers::One => form_with_one_manager(&cluster.hosts)?,
+            Managers::Three => form(&cluster.hosts)?,
         }
-        Ok(stage)
+        Ok(cluster)
     }
 
     fn on_hosts(flags: impl Fn(&Host) -> Result<Vec<&'static str>> + Sync) -> Result<Self> {
@@ -105,28 +105,28 @@ impl Stage {
 
     pub(super) fn leader(&self) -> Result<&Host> {
         self.until("there is a leader", || {
-            let leader = self.hosts.iter().find(|host| leads(host));
+            let leader = self.hosts.iter().find(|host| is_leader(host));
             leader.context("no host is the leader")
         })
     }
 
     /// Waits for a leader other than `last` and returns it.
-    pub(super) fn another_leads(&self, last: &Host) -> Result<&Host> {
+    pub(super) fn wait_for_new_leader(&self, last: &Host) -> Result<&Host> {
         self.until("another manager is the leader", || {
             let mut others = self.hosts.iter().filter(|host| host.name() != last.name());
             others
-                .find(|host| leads(host))
+                .find(|host| is_leader(host))
                 .context("no host is the leader")
         })
     }
 
     /// Runs a `swarmr` command line in a shell on the first host. The command must succeed.
     pub(super) fn swarmr(&self, line: &str) -> Result<String> {
-        self.tried(line)?.ok()
+        self.try_swarmr(line)?.ok()
     }
 
     /// Like `swarmr`, but for commands that may fail.
-    pub(super) fn tried(&self, line: &str) -> Result<Output> {
+    pub(super) fn try_swarmr(&self, line: &str) -> Result<Output> {
         let output = self.hosts[0].sh(&format!("timeout {COMMAND_LIMIT_SECONDS} swarmr {line}"))?;
         Ok(Output {
             command: format!("swarmr {line}"),
@@ -186,7 +186,12 @@ impl Stage {
     }
 
     /// Waits until a shell script in a container prints `expected`.
-    pub(super) fn prints(&self, container: &Container, script: &str, expected: &str) -> Result<()> {
+    pub(super) fn wait_for_output(
+        &self,
+        container: &Container,
+        script: &str,
+        expected: &str,
+    ) -> Result<()> {
         self.until(&format!("`{script}` prints {expected:?}"), || {
             let printed = self.exec(container, script)?;
             ensure!(printed.trim() == expected, "it prints {printed:?}");
@@ -207,10 +212,10 @@ impl Stage {
     pub(super) fn counted(
         &self,
         service: &str,
-        wanted: &str,
+        expected: &str,
         is_right: impl Fn([usize; 3]) -> bool,
     ) -> Result<[usize; 3]> {
-        self.until(&format!("containers of {service}: {wanted}"), || {
+        self.until(&format!("containers of {service}: {expected}"), || {
             let counts = self.counts(service)?;
             ensure!(is_right(counts), "{counts:?} run");
             Ok(counts)
@@ -218,8 +223,10 @@ impl Stage {
     }
 
     /// Waits for exactly these per-host counts.
-    pub(super) fn spread(&self, service: &str, wanted: [usize; 3]) -> Result<[usize; 3]> {
-        self.counted(service, &format!("{wanted:?}"), |counts| counts == wanted)
+    pub(super) fn spread(&self, service: &str, expected: [usize; 3]) -> Result<[usize; 3]> {
+        self.counted(service, &format!("{expected:?}"), |counts| {
+            counts == expected
+        })
     }
 
     /// Waits until a service has exactly `count` running containers, all with this image.
@@ -286,7 +293,7 @@ impl Stage {
     }
 
     /// Waits until `service ps` shows this reason for a task of the service.
-    pub(super) fn says(&self, service: &str, reason: &str) -> Result<String> {
+    pub(super) fn wait_for_task_reason(&self, service: &str, reason: &str) -> Result<String> {
         self.until(&format!("a task of {service} reports {reason:?}"), || {
             let tasks = self.tasks(service)?;
             let line = tasks.lines().find(|line| line.contains(reason));
@@ -317,15 +324,19 @@ impl Stage {
         })
     }
 
-    pub(super) fn until<T>(&self, what: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
-        eventually(what, WAIT_LIMIT, look)
+    pub(super) fn until<T>(&self, what: &str, check: impl FnMut() -> Result<T>) -> Result<T> {
+        eventually(what, WAIT_LIMIT, check)
     }
 
     /// Checks a condition repeatedly for `time`, and fails as soon as it does not hold.
-    pub(super) fn stays(&self, time: Duration, look: impl Fn() -> Result<()>) -> Result<()> {
+    pub(super) fn consistently(
+        &self,
+        time: Duration,
+        check: impl Fn() -> Result<()>,
+    ) -> Result<()> {
         let begin = std::time::Instant::now();
         while begin.elapsed() < time {
-            look()?;
+            check()?;
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(())
@@ -350,8 +361,8 @@ impl Stage {
     }
 
     /// Returns what swarmr and the engines report about all services, for diagnosis.
-    pub(super) fn scene(&self) -> String {
-        let tasks = self.tried("service ps --no-trunc $(swarmr service ls -q)");
+    pub(super) fn diagnostics(&self) -> String {
+        let tasks = self.try_swarmr("service ps --no-trunc $(swarmr service ls -q)");
         let tasks = tasks.map(|output| output.to_string()).unwrap_or_default();
         let containers = self.all_containers().unwrap_or_default();
         let containers: Vec<String> = containers

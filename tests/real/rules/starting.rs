@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::IMAGE_WEB_1;
 
-use super::stage::{Managers, Stage};
-use super::web::{serve, stage_with_app_network};
-use super::{Rule, show};
-use crate::real::all_answered;
+use super::stage::{Managers, TestCluster};
+use super::web::{cluster_with_app_network, serve};
+use super::{Rule, run_rules};
+use crate::real::check_no_failed_requests;
 
 const RULES: &[Rule] = &[
     ("depends on healthy", healthy),
@@ -38,21 +38,21 @@ const CHECK: &str = "--health-cmd '[ -e /tmp/well ]' --health-interval 200ms \
     --health-retries 1000 --health-start-period 60s";
 
 #[test]
-fn tasks_start_end_and_start_again() {
-    show(stage_with_app_network(Managers::One).unwrap(), RULES);
+fn tasks_start_exit_and_restart() {
+    run_rules(cluster_with_app_network(Managers::One).unwrap(), RULES);
 }
 
 #[test]
 fn extended_start_and_restart_rules() {
-    show(
-        stage_with_app_network(Managers::One).unwrap(),
+    run_rules(
+        cluster_with_app_network(Managers::One).unwrap(),
         EXTENDED_RULES,
     );
 }
 
 /// Checks that none of a service's containers has started, although they may have been created.
-fn has_not_begun(stage: &Stage, service: &str) -> Result<()> {
-    for container in stage.containers(service)? {
+fn check_not_started(cluster: &TestCluster, service: &str) -> Result<()> {
+    for container in cluster.containers(service)? {
         ensure!(
             container.state == "created",
             "{} is {}",
@@ -63,15 +63,16 @@ fn has_not_begun(stage: &Stage, service: &str) -> Result<()> {
     Ok(())
 }
 
-fn started(stage: &Stage) -> Result<String> {
-    stage.create("app", "--replicas 2 --depends-on db tools:latest")?;
-    let reason = stage.says("app", "waiting for service db, which does not exist yet")?;
-    has_not_begun(stage, "app")?;
-    stage.create("db", "tools:latest")?;
-    stage.counted("app", "2", |counts| counts.iter().sum::<usize>() == 2)?;
-    let (db, _) = stage.lifetime(&stage.only("db")?)?;
-    for container in stage.running("app")? {
-        let (app, _) = stage.lifetime(&container)?;
+fn started(cluster: &TestCluster) -> Result<String> {
+    cluster.create("app", "--replicas 2 --depends-on db tools:latest")?;
+    let reason =
+        cluster.wait_for_task_reason("app", "waiting for service db, which does not exist yet")?;
+    check_not_started(cluster, "app")?;
+    cluster.create("db", "tools:latest")?;
+    cluster.counted("app", "2", |counts| counts.iter().sum::<usize>() == 2)?;
+    let (db, _) = cluster.lifetime(&cluster.only("db")?)?;
+    for container in cluster.running("app")? {
+        let (app, _) = cluster.lifetime(&container)?;
         ensure!(app > db, "{} began at {app}, db at {db}", container.name);
     }
     Ok(format!("{}; then db began before both", quoted(&reason)))
@@ -82,38 +83,38 @@ fn quoted(line: &str) -> &str {
     line.split('"').nth(1).unwrap_or_default()
 }
 
-fn healthy(stage: &Stage) -> Result<String> {
-    stage.create("db", &format!("{CHECK} tools:latest"))?;
-    stage.create("app", "--replicas 2 --depends-on db:healthy tools:latest")?;
-    let db = stage.only("db")?;
-    let reason = stage.says(
+fn healthy(cluster: &TestCluster) -> Result<String> {
+    cluster.create("db", &format!("{CHECK} tools:latest"))?;
+    cluster.create("app", "--replicas 2 --depends-on db:healthy tools:latest")?;
+    let db = cluster.only("db")?;
+    let reason = cluster.wait_for_task_reason(
         "app",
         "waiting for service db to be healthy: 0 of 1 tasks so far",
     )?;
-    stage.stays(Duration::from_secs(1), || has_not_begun(stage, "app"))?;
-    stage.exec(&db, ": >/tmp/well")?;
-    let two = stage.counted("app", "2", |counts| counts.iter().sum::<usize>() == 2)?;
+    cluster.consistently(Duration::from_secs(1), || check_not_started(cluster, "app"))?;
+    cluster.exec(&db, ": >/tmp/well")?;
+    let two = cluster.counted("app", "2", |counts| counts.iter().sum::<usize>() == 2)?;
     Ok(format!("{}; once db is healthy: {two:?}", quoted(&reason)))
 }
 
-fn completed(stage: &Stage) -> Result<String> {
-    stage.create("app", "--depends-on migrate:completed tools:latest")?;
-    stage.create(
+fn completed(cluster: &TestCluster) -> Result<String> {
+    cluster.create("app", "--depends-on migrate:completed tools:latest")?;
+    cluster.create(
         "migrate",
         "--mode replicated-job --replicas 2 tools:latest sh -c 'until [ -e /tmp/go ]; do sleep 0.1; done'",
     )?;
-    let two = stage.counted("migrate", "2", |counts| counts.iter().sum::<usize>() == 2)?;
-    let running = stage.running("migrate")?;
-    stage.let_finish(&running[0])?;
-    let reason = stage.says(
+    let two = cluster.counted("migrate", "2", |counts| counts.iter().sum::<usize>() == 2)?;
+    let running = cluster.running("migrate")?;
+    cluster.let_finish(&running[0])?;
+    let reason = cluster.wait_for_task_reason(
         "app",
         "waiting for service migrate to be completed: 1 of 2 tasks so far",
     )?;
-    has_not_begun(stage, "app")?;
-    stage.let_finish(&running[1])?;
-    let (app, _) = stage.lifetime(&stage.only("app")?)?;
-    for container in stage.containers("migrate")? {
-        let (_, end) = stage.lifetime(&container)?;
+    check_not_started(cluster, "app")?;
+    cluster.let_finish(&running[1])?;
+    let (app, _) = cluster.lifetime(&cluster.only("app")?)?;
+    for container in cluster.containers("migrate")? {
+        let (_, end) = cluster.lifetime(&container)?;
         ensure!(
             end < app,
             "{} ended at {end}, app began at {app}",
@@ -126,73 +127,73 @@ fn completed(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn on_update(stage: &Stage) -> Result<String> {
-    stage.create("db", "--update-monitor 500ms tools:latest")?;
-    stage.only("db")?;
-    stage.create(
+fn on_update(cluster: &TestCluster) -> Result<String> {
+    cluster.create("db", "--update-monitor 500ms tools:latest")?;
+    cluster.only("db")?;
+    cluster.create(
         "app",
         "--network app --update-monitor 500ms --depends-on db:healthy,update web:1",
     )?;
-    let before = stage.only("app")?;
-    stage.swarmr(&format!("service update --detach --quiet {CHECK} db"))?;
-    stage.until("db is being updated", || {
-        let db = stage.only("db")?;
-        let check = &stage.inspect(&db)?["Config"]["Healthcheck"];
+    let before = cluster.only("app")?;
+    cluster.swarmr(&format!("service update --detach --quiet {CHECK} db"))?;
+    cluster.until("db is being updated", || {
+        let db = cluster.only("db")?;
+        let check = &cluster.inspect(&db)?["Config"]["Healthcheck"];
         ensure!(check.is_object(), "it is the old one");
         Ok(())
     })?;
-    stage.swarmr("service update --detach --quiet --image web:2 app")?;
-    let output = stage.until("the update of app reports what it is waiting for", || {
-        let output = stage.swarmr("service explain app")?;
+    cluster.swarmr("service update --detach --quiet --image web:2 app")?;
+    let output = cluster.until("the update of app reports what it is waiting for", || {
+        let output = cluster.swarmr("service explain app")?;
         ensure!(output.contains("db"), "{output}");
         Ok(output)
     })?;
-    stage.stays(Duration::from_secs(1), || {
-        let now = stage.only("app")?;
+    cluster.consistently(Duration::from_secs(1), || {
+        let now = cluster.only("app")?;
         ensure!(now.id == before.id, "the old one was stopped");
         Ok(())
     })?;
-    stage.exec(&stage.only("db")?, ": >/tmp/well")?;
-    stage.all_of_image("app", "web:2", 1)?;
+    cluster.exec(&cluster.only("db")?, ": >/tmp/well")?;
+    cluster.all_of_image("app", "web:2", 1)?;
     Ok(format!(
         "{:?}; the old container stays until db is healthy",
         output.trim()
     ))
 }
 
-fn inits(stage: &Stage) -> Result<String> {
+fn inits(cluster: &TestCluster) -> Result<String> {
     let first =
         "first=tools:latest,sh,-c,echo one >>/data/log; until [ -e /tmp/go ]; do sleep 0.1; done";
     let second = "second=tools:latest,sh,-c,grep one /data/log && echo two >>/data/log";
-    stage.create(
+    cluster.create(
         "app",
         &format!(
             "--mount source=prepared,target=/data --init-container '{first}' \
              --init-container '{second}' tools:latest sh -c 'echo main >>/data/log; exec idle'"
         ),
     )?;
-    let init = stage.until("the first init container runs", || {
-        let all = stage.containers("app")?;
+    let init = cluster.until("the first init container runs", || {
+        let all = cluster.containers("app")?;
         let [init] = &all[..] else {
             anyhow::bail!("{all:?}");
         };
         ensure!(init.runs() && init.is_init(), "{init:?}");
         Ok(init.clone())
     })?;
-    let reason = stage.says(
+    let reason = cluster.wait_for_task_reason(
         "app",
         "waiting for init container first to complete (1 of 2)",
     )?;
-    stage.stays(Duration::from_secs(1), || {
-        let all = stage.containers("app")?;
+    cluster.consistently(Duration::from_secs(1), || {
+        let all = cluster.containers("app")?;
         ensure!(all.len() == 1, "{all:?} exist while it runs");
         Ok(())
     })?;
-    stage.let_finish(&init)?;
-    let own = stage.only("app")?;
+    cluster.let_finish(&init)?;
+    let own = cluster.only("app")?;
     // A container is running before its command has written anything.
-    let log = stage.until("all three have written", || {
-        let log = stage.exec(&own, "cat /data/log")?;
+    let log = cluster.until("all three have written", || {
+        let log = cluster.exec(&own, "cat /data/log")?;
         ensure!(log == "one\ntwo\nmain", "the output is {log:?}");
         Ok(log)
     })?;
@@ -203,18 +204,21 @@ fn inits(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn failing_init(stage: &Stage) -> Result<String> {
-    stage.create(
+fn failing_init(cluster: &TestCluster) -> Result<String> {
+    cluster.create(
         "app",
         "--restart-delay 100ms --init-container 'check=tools:latest,sh,-c,exit 4' tools:latest",
     )?;
-    let reason = stage.says("app", "init container check")?;
-    stage.until("it was tried again", || {
-        let tried = stage.tasks("app")?.matches("init container check").count();
+    let reason = cluster.wait_for_task_reason("app", "init container check")?;
+    cluster.until("it was tried again", || {
+        let tried = cluster
+            .tasks("app")?
+            .matches("init container check")
+            .count();
         ensure!(tried >= 2, "{tried} times");
         Ok(())
     })?;
-    let own = stage.containers("app")?;
+    let own = cluster.containers("app")?;
     let own: Vec<_> = own.iter().filter(|it| !it.is_init()).collect();
     ensure!(own.is_empty(), "{own:?} exist");
     Ok(format!(
@@ -223,17 +227,17 @@ fn failing_init(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn crash_loop(stage: &Stage) -> Result<String> {
-    stage.create("crash", "--restart-delay 400ms tools:latest sh -c 'exit 9'")?;
-    let mut lives = stage.until("it has exited four times", || {
-        let containers = stage.containers("crash")?;
+fn crash_loop(cluster: &TestCluster) -> Result<String> {
+    cluster.create("crash", "--restart-delay 400ms tools:latest sh -c 'exit 9'")?;
+    let mut lives = cluster.until("it has exited four times", || {
+        let containers = cluster.containers("crash")?;
         let ended = containers.iter().filter(|it| it.state == "exited");
-        let lives = ended.map(|container| stage.lifetime(container));
+        let lives = ended.map(|container| cluster.lifetime(container));
         let lives = lives.collect::<Result<Vec<_>>>()?;
         ensure!(lives.len() >= 4, "{} times", lives.len());
         Ok(lives)
     })?;
-    let reason = stage.says("crash", "th time in a row")?;
+    let reason = cluster.wait_for_task_reason("crash", "th time in a row")?;
     ensure!(
         reason.contains("\"task: non-zero exit (9); restarting at "),
         "{reason}"
@@ -267,44 +271,44 @@ fn seconds(moment: &str) -> f64 {
     })
 }
 
-fn killed(stage: &Stage) -> Result<String> {
-    stage.create("sturdy", "--replicas 3 --restart-delay 100ms tools:latest")?;
-    stage.spread("sturdy", [1, 1, 1])?;
-    let victim = stage.running("sturdy")?.swap_remove(1);
-    stage.hosts[victim.host]
+fn killed(cluster: &TestCluster) -> Result<String> {
+    cluster.create("sturdy", "--replicas 3 --restart-delay 100ms tools:latest")?;
+    cluster.spread("sturdy", [1, 1, 1])?;
+    let victim = cluster.running("sturdy")?.swap_remove(1);
+    cluster.hosts[victim.host]
         .docker(&["kill", &victim.id])?
         .ok()?;
-    let now = stage.until("a replacement task is running", || {
-        let running = stage.running("sturdy")?;
+    let now = cluster.until("a replacement task is running", || {
+        let running = cluster.running("sturdy")?;
         ensure!(
             running.len() == 3 && running.iter().all(|it| it.id != victim.id),
             "{running:?}"
         );
-        stage.counts("sturdy")
+        cluster.counts("sturdy")
     })?;
-    stage.says("sturdy", "non-zero exit (137)")?;
+    cluster.wait_for_task_reason("sturdy", "non-zero exit (137)")?;
     Ok(format!("{} of three killed: {now:?} again", victim.name))
 }
 
-fn conditions(stage: &Stage) -> Result<String> {
+fn conditions(cluster: &TestCluster) -> Result<String> {
     let end = |name: &str, flags: &str, code: u8| {
         let command = format!("{flags} --restart-delay 100ms tools:latest sh -c 'exit {code}'");
-        stage.create(name, &command)
+        cluster.create(name, &command)
     };
     end("done", "--restart-condition on-failure", 0)?;
     end("never", "--restart-condition none", 5)?;
     end("twice", "--restart-max-attempts 2", 5)?;
     let ended = |service: &str| -> Result<usize> {
-        let all = stage.containers(service)?;
+        let all = cluster.containers(service)?;
         Ok(all.iter().filter(|it| it.state == "exited").count())
     };
     let all = || -> Result<[usize; 3]> { Ok([ended("done")?, ended("never")?, ended("twice")?]) };
-    let counts = stage.until("all have exited", || {
+    let counts = cluster.until("all have exited", || {
         let counts = all()?;
         ensure!(counts == [1, 1, 3], "{counts:?} containers have");
         Ok(counts)
     })?;
-    stage.stays(Duration::from_secs(1), || {
+    cluster.consistently(Duration::from_secs(1), || {
         let counts = all()?;
         ensure!(counts == [1, 1, 3], "{counts:?} containers have exited");
         Ok(())
@@ -314,21 +318,21 @@ fn conditions(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn history_limit(stage: &Stage) -> Result<String> {
-    stage.swarmr("swarm update --task-history-limit 2")?;
-    stage.create(
+fn history_limit(cluster: &TestCluster) -> Result<String> {
+    cluster.swarmr("swarm update --task-history-limit 2")?;
+    cluster.create(
         "brief",
         "--restart-delay 100ms --restart-backoff 1 tools:latest sh -c 'exit 5'",
     )?;
     let mut seen = BTreeSet::new();
-    let left = stage.until("seven containers were created and three remain", || {
-        let now = stage.containers("brief")?;
+    let left = cluster.until("seven containers were created and three remain", || {
+        let now = cluster.containers("brief")?;
         seen.extend(now.iter().map(|container| container.id.clone()));
         ensure!(seen.len() >= 7, "{} were created", seen.len());
         ensure!(now.len() <= 3, "{} remain", now.len());
         Ok(now.len())
     });
-    stage.swarmr("swarm update --task-history-limit 5")?;
+    cluster.swarmr("swarm update --task-history-limit 5")?;
     Ok(format!(
         "limit 2: {} containers were created, {} remained",
         seen.len(),
@@ -336,37 +340,37 @@ fn history_limit(stage: &Stage) -> Result<String> {
     ))
 }
 
-fn restart(stage: &Stage) -> Result<String> {
-    let probe = serve(stage, 3, "--update-order start-first")?;
-    let before = stage.ids("web")?;
-    let revisions = || stage.swarmr("service history --format '{{.Revision}}' web");
+fn restart(cluster: &TestCluster) -> Result<String> {
+    let probe = serve(cluster, 3, "--update-order start-first")?;
+    let before = cluster.ids("web")?;
+    let revisions = || cluster.swarmr("service history --format '{{.Revision}}' web");
     let known = revisions()?;
-    stage.swarmr("service restart --quiet web")?;
-    let counts = stage.all_of_image("web", IMAGE_WEB_1, 3)?;
-    let after = stage.ids("web")?;
+    cluster.swarmr("service restart --quiet web")?;
+    let counts = cluster.all_of_image("web", IMAGE_WEB_1, 3)?;
+    let after = cluster.ids("web")?;
     ensure!(after.is_disjoint(&before), "some are the same");
     ensure!(revisions()? == known, "revisions were {known}");
-    let window = all_answered(&probe)?;
+    let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "3 others: {counts:?}, no new revision; {} requests, 0 failed",
         window.sent
     ))
 }
 
-fn stop_and_start(stage: &Stage) -> Result<String> {
-    let probe = serve(stage, 3, "")?;
-    let address = std::net::SocketAddr::from((stage.hosts[1].address(), 8080));
-    probe.aim(Vec::new());
-    stage.swarmr("service stop web")?;
-    let stopped = stage.spread("web", [0, 0, 0])?;
-    let client = stage.hosts.client();
+fn stop_and_start(cluster: &TestCluster) -> Result<String> {
+    let probe = serve(cluster, 3, "")?;
+    let address = std::net::SocketAddr::from((cluster.hosts[1].address(), 8080));
+    probe.set_targets(Vec::new());
+    cluster.swarmr("service stop web")?;
+    let stopped = cluster.spread("web", [0, 0, 0])?;
+    let client = cluster.hosts.client();
     let refused = client.get(address, "/", Duration::from_secs(1));
     ensure!(refused.is_err(), "the port still responds: {refused:?}");
-    let replicas = stage.field("web", "{{.Spec.Mode.Replicated.Replicas}}")?;
+    let replicas = cluster.field("web", "{{.Spec.Mode.Replicated.Replicas}}")?;
     ensure!(replicas == "3", "the replica count was lost: {replicas}");
-    stage.swarmr("service start --quiet web")?;
-    let started = stage.spread("web", [1, 1, 1])?;
-    stage.until("the service answers", || {
+    cluster.swarmr("service start --quiet web")?;
+    let started = cluster.spread("web", [1, 1, 1])?;
+    cluster.until("the service answers", || {
         client.get(address, "/", Duration::from_secs(2))
     })?;
     Ok(format!(

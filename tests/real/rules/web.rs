@@ -7,52 +7,52 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use testhosts::{Apps, IMAGE_WEB_1, Probe};
 
-use super::stage::{Managers, Stage};
-use crate::real::{RATE, ports_answer, published, recorded_as_running};
+use super::stage::{Managers, TestCluster};
+use crate::real::{RATE, published, recorded_as_running, wait_for_published_ports};
 
 /// Creates a cluster with the service's network.
-pub(super) fn stage_with_app_network(managers: Managers) -> Result<Stage> {
-    let stage = Stage::new(managers)?;
-    stage.swarmr("network create --driver overlay app")?;
-    Ok(stage)
+pub(super) fn cluster_with_app_network(managers: Managers) -> Result<TestCluster> {
+    let cluster = TestCluster::new(managers)?;
+    cluster.swarmr("network create --driver overlay app")?;
+    Ok(cluster)
 }
 
 /// Creates the service `web` from `web:1` on port 8080 of every host. Starts a stream of requests
 /// once all its containers and all hosts respond.
-pub(super) fn serve(stage: &Stage, replicas: usize, flags: &str) -> Result<Probe> {
+pub(super) fn serve(cluster: &TestCluster, replicas: usize, flags: &str) -> Result<Probe> {
     let words = "--network app --publish 8080:80 --update-monitor 500ms --rollback-monitor 500ms";
-    stage.create(
+    cluster.create(
         "web",
         &format!("{words} --replicas {replicas} {flags} web:1"),
     )?;
-    stage.all_of_image("web", IMAGE_WEB_1, replicas)?;
-    let mut apps = Apps::new(stage.hosts.iter(), 80);
-    stage.until("all containers answer", || {
+    cluster.all_of_image("web", IMAGE_WEB_1, replicas)?;
+    let mut apps = Apps::new(cluster.hosts.iter(), 80);
+    cluster.until("all containers answer", || {
         let accepting = apps.accepting();
         ensure!(accepting == replicas, "{accepting} do");
         Ok(())
     })?;
-    recorded_as_running(&stage.hosts[0], "web", replicas)?;
-    ports_answer(&stage.hosts)?;
-    let targets = published(&stage.hosts, |_| true);
-    Probe::start(stage.hosts.client(), targets, RATE)
+    recorded_as_running(&cluster.hosts[0], "web", replicas)?;
+    wait_for_published_ports(&cluster.hosts)?;
+    let targets = published(&cluster.hosts, |_| true);
+    Probe::start(cluster.hosts.client(), targets, RATE)
 }
 
 /// Runs `work` and returns the lowest number of containers that accepted connections in the
 /// meantime, starting from `all`, along with its result.
 pub(super) fn fewest<T>(
-    stage: &Stage,
+    cluster: &TestCluster,
     all: usize,
     work: impl FnOnce() -> Result<T>,
 ) -> Result<(usize, T)> {
     let over = AtomicBool::new(false);
-    let mut apps = Apps::new(stage.hosts.iter(), 80);
-    stage.until("all containers can be counted", || {
+    let mut apps = Apps::new(cluster.hosts.iter(), 80);
+    cluster.until("all containers can be counted", || {
         let accepting = apps.accepting();
         ensure!(accepting == all, "{accepting} are");
         Ok(())
     })?;
-    recorded_as_running(&stage.hosts[0], "web", all)?;
+    recorded_as_running(&cluster.hosts[0], "web", all)?;
     thread::scope(|scope| {
         let over = &over;
         let counting = scope.spawn(move || {

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, Probe, eventually};
 
 use crate::real::{
-    RATE, all_answered, cluster, published, running, serve, shorten_conntrack_timeout,
+    RATE, check_no_failed_requests, cluster, published, running, serve, shorten_conntrack_timeout,
 };
 
 /// How long the load must stay low before the service scales down. It spans two samples.
@@ -18,7 +18,7 @@ const SETTLES_WITHIN: Duration = WINDOW.saturating_add(Duration::from_secs(25));
 const AWAKE_WITHIN: Duration = Duration::from_secs(30);
 
 #[test]
-fn a_service_follows_its_load_without_a_lost_request_and_wakes_for_a_caller() {
+fn autoscaling_loses_no_request_and_scales_from_zero() {
     let hosts = cluster(3).unwrap();
     follows(&hosts).unwrap();
     sleeps_and_wakes(&hosts).unwrap();
@@ -55,7 +55,7 @@ fn settles(hosts: &Hosts, tasks: usize, probes: &[&Probe]) -> Result<()> {
     }
     settled?;
     for probe in probes {
-        println!("{tasks} tasks: {}", all_answered(probe)?);
+        println!("{tasks} tasks: {}", check_no_failed_requests(probe)?);
     }
     Ok(())
 }
@@ -84,7 +84,7 @@ fn sleeps_and_wakes(hosts: &Hosts) -> Result<()> {
     let probe = Probe::start_within(hosts.client(), targets, 1, AWAKE_WITHIN)?;
     running(hosts, "web", 1)?;
     // This includes the request that woke the service, which is held until the task serves.
-    let window = all_answered(&probe)?;
+    let window = check_no_failed_requests(&probe)?;
     println!("from zero replicas: {window}");
     Ok(())
 }

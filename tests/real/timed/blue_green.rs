@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::{Hosts, WEB_PORT, eventually};
 
-use crate::real::{WAIT_LIMIT, all_answered, cluster, dense_stream, published};
+use crate::real::{WAIT_LIMIT, check_no_failed_requests, cluster, high_rate_probe, published};
 
 #[test]
 fn changing_a_selector_loses_no_request() {
@@ -36,7 +36,7 @@ fn switch(hosts: &Hosts) -> Result<()> {
          sh -c 'while :; do wget -qO/dev/null web:81 || echo failed; sleep 0.02; done'",
     )?;
 
-    let probe = dense_stream(hosts, |_| true)?;
+    let probe = high_rate_probe(hosts, |_| true)?;
     let mut sent = 0;
     let mut only = |version: &str| {
         let mut failures = Ok(());
@@ -45,7 +45,7 @@ fn switch(hosts: &Hosts) -> Result<()> {
             WAIT_LIMIT,
             || {
                 std::thread::sleep(Duration::from_millis(300));
-                match all_answered(&probe) {
+                match check_no_failed_requests(&probe) {
                     Ok(window) => {
                         sent += window.sent;
                         ensure!(window.versions.iter().eq([version]), "{window}");

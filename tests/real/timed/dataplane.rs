@@ -5,15 +5,15 @@ use std::net::Ipv6Addr;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
-use crate::real::{WAIT_LIMIT, all_answered, cluster, dense_stream, running, serve};
+use crate::real::{WAIT_LIMIT, check_no_failed_requests, cluster, high_rate_probe, running, serve};
 
 #[test]
-fn a_daemon_that_is_killed_or_replaced_stops_nothing() {
+fn data_plane_survives_a_killed_or_replaced_daemon() {
     let hosts = cluster(2).unwrap();
-    stops_nothing(&hosts).unwrap();
+    check_no_interruption(&hosts).unwrap();
 }
 
-fn stops_nothing(hosts: &Hosts) -> Result<()> {
+fn check_no_interruption(hosts: &Hosts) -> Result<()> {
     serve(hosts, 4)?;
     let words = [
         "service",
@@ -32,19 +32,22 @@ fn stops_nothing(hosts: &Hosts) -> Result<()> {
     ];
     hosts[0].docker_on_swarmr(&words)?.ok()?;
     running(hosts, "tools", 2)?;
-    let holders = hosts.iter().map(holder).collect::<Result<Vec<_>>>()?;
-    let probe = dense_stream(hosts, |_| true)?;
+    let holders = hosts
+        .iter()
+        .map(dataplane_pid)
+        .collect::<Result<Vec<_>>>()?;
+    let probe = high_rate_probe(hosts, |_| true)?;
 
     hosts.each(Host::kill_daemon)?;
     hosts.each(serves)?;
-    let killed = all_answered(&probe)?;
+    let killed = check_no_failed_requests(&probe)?;
     println!(
         "while no daemon runs: {killed}, the slowest {:?}",
         killed.slowest
     );
     hosts.each(|host| host.start_daemon(&[]))?;
     hosts.each(serves)?;
-    let back = all_answered(&probe)?;
+    let back = check_no_failed_requests(&probe)?;
     println!(
         "while daemons come back: {back}, the slowest {:?}",
         back.slowest
@@ -55,12 +58,15 @@ fn stops_nothing(hosts: &Hosts) -> Result<()> {
         host.stop_daemon()?;
         host.start_daemon(&[])
     })?;
-    let replaced = all_answered(&probe)?;
+    let replaced = check_no_failed_requests(&probe)?;
     println!(
         "while daemons are replaced: {replaced}, the slowest {:?}",
         replaced.slowest
     );
-    let now = hosts.iter().map(holder).collect::<Result<Vec<_>>>()?;
+    let now = hosts
+        .iter()
+        .map(dataplane_pid)
+        .collect::<Result<Vec<_>>>()?;
     ensure!(
         now == holders,
         "other processes hold the data plane: {holders:?}, {now:?}"
@@ -73,7 +79,10 @@ fn stops_nothing(hosts: &Hosts) -> Result<()> {
         process.kill();
     }
     eventually("another process serves", WAIT_LIMIT, || serves(host))?;
-    ensure!(holder(host)? != holders[1], "the process was not killed");
+    ensure!(
+        dataplane_pid(host)? != holders[1],
+        "the process was not killed"
+    );
     hosts[1]
         .docker_on_swarmr(&["swarm", "leave", "--force"])?
         .ok()?;
@@ -83,7 +92,7 @@ fn stops_nothing(hosts: &Hosts) -> Result<()> {
 }
 
 /// Returns the PID of the only data plane process, which serves DNS and ports.
-fn holder(host: &Host) -> Result<i32> {
+fn dataplane_pid(host: &Host) -> Result<i32> {
     let found = host.processes_named(&["swarmr", "dataplane"]);
     ensure!(found.len() == 1, "{}: {found:?}", host.name());
     Ok(found[0].pid)

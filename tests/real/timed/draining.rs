@@ -8,40 +8,46 @@ use nix::sys::signal::Signal;
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_2, eventually};
 
 use super::losses::nodes_ready;
-use crate::real::{WAIT_LIMIT, all_answered, cluster, dense_stream, running, serve};
+use crate::real::{WAIT_LIMIT, check_no_failed_requests, cluster, high_rate_probe, running, serve};
 
 #[test]
 fn planned_task_changes_lose_no_request() {
     let hosts = cluster(3).unwrap();
-    nothing_lost(&hosts).unwrap();
+    check_no_request_lost(&hosts).unwrap();
 }
 
-fn nothing_lost(hosts: &Hosts) -> Result<()> {
+fn check_no_request_lost(hosts: &Hosts) -> Result<()> {
     serve(hosts, 6)?;
     let by = &hosts[0];
     let docker = |words: &[&str]| by.docker_on_swarmr(words)?.ok();
-    let probe = dense_stream(hosts, |_| true)?;
+    let probe = high_rate_probe(hosts, |_| true)?;
 
     let update = ["service", "update", "--no-resolve-image", "--quiet"];
     let slowly = ["--detach=false", "--image", IMAGE_WEB_2, "web"];
     docker(&[&update[..], &slowly].concat())?;
     running(hosts, "web", 6)?;
-    let window = all_answered(&probe)?;
+    let window = check_no_failed_requests(&probe)?;
     ensure!(window.versions.len() == 2, "nothing was rolled: {window}");
     println!("rolling update of 6: {window}");
 
     docker(&["service", "scale", "--detach", "web=2"])?;
     running(hosts, "web", 2)?;
-    println!("scale-down from 6 to 2: {}", all_answered(&probe)?);
+    println!(
+        "scale-down from 6 to 2: {}",
+        check_no_failed_requests(&probe)?
+    );
 
     docker(&["service", "scale", "--detach", "web=6"])?;
     running(hosts, "web", 6)?;
-    all_answered(&probe)?;
+    check_no_failed_requests(&probe)?;
     let left = &hosts[2];
     by.swarmr(&["node", "drain", "--wait", left.name()])?.ok()?;
     let each = running(hosts, "web", 6)?;
     ensure!(each[2] == 0, "not drained: {each:?}");
-    println!("drain of a node, 6 to {each:?}: {}", all_answered(&probe)?);
+    println!(
+        "drain of a node, 6 to {each:?}: {}",
+        check_no_failed_requests(&probe)?
+    );
 
     docker(&["node", "update", "--availability", "active", left.name()])?;
     by.swarmr(&["service", "rebalance", "web"])?.ok()?;
@@ -50,7 +56,10 @@ fn nothing_lost(hosts: &Hosts) -> Result<()> {
         ensure!(each == [2, 2, 2], "{each:?}");
         Ok(())
     })?;
-    println!("rebalancing to 2 on each: {}", all_answered(&probe)?);
+    println!(
+        "rebalancing to 2 on each: {}",
+        check_no_failed_requests(&probe)?
+    );
     Ok(())
 }
 
@@ -74,7 +83,7 @@ fn shut_down(hosts: &Hosts) -> Result<()> {
     fs::write(&systemctl, "#!/bin/sh\necho 1234\n")?;
     fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755))?;
     // Exclude the host, which cannot respond while it is off.
-    let probe = dense_stream(hosts, stays)?;
+    let probe = high_rate_probe(hosts, stays)?;
 
     host.stop_daemon()?;
     let left = host.service_containers("web")?;
@@ -89,13 +98,16 @@ fn shut_down(hosts: &Hosts) -> Result<()> {
     host.power_off()?;
     let on = hosts.iter().filter(|host| host.is_on());
     Apps::new(on, 80).wait(6, WAIT_LIMIT)?;
-    println!("a leader is shut down: {}", all_answered(&probe)?);
+    println!(
+        "a leader is shut down: {}",
+        check_no_failed_requests(&probe)?
+    );
 
     host.power_on()?;
     host.start_engine()?;
     host.start_daemon(&[])?;
     nodes_ready(by, 3)?;
     running(hosts, "web", 6)?;
-    println!("it is back: {}", all_answered(&probe)?);
+    println!("it is back: {}", check_no_failed_requests(&probe)?);
     Ok(())
 }

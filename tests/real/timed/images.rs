@@ -21,7 +21,7 @@ fn an_image_of_one_host_runs_on_all_and_a_login_is_sent_along() {
 }
 
 /// Forms a cluster of hosts whose engines have no image yet.
-fn begin(hosts: &Hosts) -> Result<()> {
+fn form_without_images(hosts: &Hosts) -> Result<()> {
     hosts.each(|host| {
         host.start_engine()?;
         host.start_daemon(&[])
@@ -30,7 +30,7 @@ fn begin(hosts: &Hosts) -> Result<()> {
 }
 
 fn shared(hosts: &Hosts) -> Result<()> {
-    begin(hosts)?;
+    form_without_images(hosts)?;
     let first = &hosts[0];
     let archive = first.folder().join("images.tar");
     fs::copy(image_archive()?, &archive)?;
@@ -183,7 +183,7 @@ fn a_large_layer_reaches_each_of_five_hosts_once() {
 }
 
 fn large(hosts: &Hosts) -> Result<()> {
-    begin(hosts)?;
+    form_without_images(hosts)?;
     let first = &hosts[0];
     first.load_images(&image_archive()?)?;
     let folder = first.folder().join("build");

@@ -4,7 +4,8 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_2, Probe, eventually};
 
 use crate::real::{
-    RATE, WAIT_LIMIT, all_answered, bear_restarts, cluster, leader, published, running, serve,
+    RATE, WAIT_LIMIT, check_no_failed_requests, cluster, leader, published, running, serve,
+    tolerate_daemon_restarts,
 };
 
 pub(crate) fn nodes_ready(by: &Host, count: usize) -> Result<()> {
@@ -34,12 +35,12 @@ fn steady(probe: &Probe) -> Result<()> {
 }
 
 #[test]
-fn a_host_that_has_power_again_serves_without_a_failed_request() {
+fn power_cycled_host_serves_without_a_failed_request() {
     let hosts = cluster(3).unwrap();
-    power_again(&hosts).unwrap();
+    check_power_cycle(&hosts).unwrap();
 }
 
-fn power_again(hosts: &Hosts) -> Result<()> {
+fn check_power_cycle(hosts: &Hosts) -> Result<()> {
     serve(hosts, 4)?;
     let first = &hosts[0];
     let lost = &hosts[1];
@@ -58,18 +59,18 @@ fn power_again(hosts: &Hosts) -> Result<()> {
         .ok()?;
     running(hosts, "web", 8)?;
     Apps::new(hosts.iter(), 80).wait(8, WAIT_LIMIT)?;
-    all_answered(&probe)?;
+    check_no_failed_requests(&probe)?;
     Ok(())
 }
 
 #[test]
 fn update_continues_without_the_leader_that_began_it() {
     let hosts = cluster(3).unwrap();
-    goes_on(&hosts).unwrap();
+    check_update_continues(&hosts).unwrap();
 }
 
-fn goes_on(hosts: &Hosts) -> Result<()> {
-    bear_restarts(&hosts[0])?;
+fn check_update_continues(hosts: &Hosts) -> Result<()> {
+    tolerate_daemon_restarts(&hosts[0])?;
     serve(hosts, 6)?;
     let leader = leader(hosts)?;
     let by = hosts
@@ -127,6 +128,6 @@ fn goes_on(hosts: &Hosts) -> Result<()> {
     })?;
     running(hosts, "web", 6)?;
     ensure!(done()? == 6, "not all are of the new image");
-    all_answered(&probe)?;
+    check_no_failed_requests(&probe)?;
     Ok(())
 }

@@ -11,7 +11,7 @@ use super::losses::nodes_ready;
 use crate::real::{WAIT_LIMIT, cluster};
 
 #[test]
-fn a_host_that_is_cut_off_has_stopped_writing_before_another_begins() {
+fn partitioned_host_is_fenced_before_its_replacement_starts() {
     let hosts = cluster(3).unwrap();
     one_writer(&hosts).unwrap();
 }

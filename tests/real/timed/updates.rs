@@ -3,15 +3,15 @@
 use anyhow::{Result, ensure};
 use testhosts::{Hosts, IMAGE_BROKEN, IMAGE_WEB_2, Probe};
 
-use crate::real::{RATE, all_answered, cluster, published, running, serve};
+use crate::real::{RATE, check_no_failed_requests, cluster, published, running, serve};
 
 #[test]
-fn an_update_loses_no_request_and_a_broken_one_takes_itself_back() {
+fn update_loses_no_request_and_a_broken_one_rolls_back() {
     let hosts = cluster(3).unwrap();
-    updated(&hosts).unwrap();
+    check_updates(&hosts).unwrap();
 }
 
-fn updated(hosts: &Hosts) -> Result<()> {
+fn check_updates(hosts: &Hosts) -> Result<()> {
     serve(hosts, 4)?;
     let by = &hosts[2];
     let update = |words: &[&str]| {
@@ -27,7 +27,7 @@ fn updated(hosts: &Hosts) -> Result<()> {
     let probe = Probe::start(hosts.client(), published(hosts, |_| true), RATE)?;
     update(&["--image", IMAGE_WEB_2, "--update-parallelism", "2"])?.ok()?;
     running(hosts, "web", 4)?;
-    let window = all_answered(&probe)?;
+    let window = check_no_failed_requests(&probe)?;
     ensure!(
         window.versions.len() == 2,
         "versions {:?} answered while it rolled",
@@ -50,7 +50,7 @@ fn updated(hosts: &Hosts) -> Result<()> {
         "after the broken update: {state}"
     );
     running(hosts, "web", 4)?;
-    let window = all_answered(&probe)?;
+    let window = check_no_failed_requests(&probe)?;
     let only: Vec<_> = window.versions.iter().map(String::as_str).collect();
     ensure!(only == ["2"], "versions {only:?} answered");
     Ok(())

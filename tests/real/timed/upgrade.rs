@@ -8,38 +8,43 @@ use anyhow::{Context as _, Result, ensure};
 use swarmr::state::ClusterVersion;
 use testhosts::{Host, Hosts, IMAGE_WEB_2, Probe, Setup, eventually};
 
-use crate::cluster::upgrade::{ORDERS, former, stored_level, this};
+use crate::cluster::upgrade::{ORDERS, current_binary, previous_binary, stored_level};
 use crate::real::networking::tasks_resolve_each_other;
-use crate::real::{RATE, WAIT_LIMIT, all_answered, form, leader, published, running, serve};
+use crate::real::{
+    RATE, WAIT_LIMIT, check_no_failed_requests, form, leader, published, running, serve,
+};
 
 const REPLICAS: usize = 6;
 
 #[test]
 #[ignore = "needs the previous release: scripts/test upgrade"]
-fn no_container_and_no_request_is_lost_on_the_way_to_this_release_and_back() {
-    let hosts = Hosts::with_engines(&Setup::swarmr(3, former())).unwrap();
-    there_and_back(&hosts).unwrap();
+fn upgrade_and_downgrade_lose_no_container_or_request() {
+    let hosts = Hosts::with_engines(&Setup::swarmr(3, previous_binary())).unwrap();
+    upgrade_and_downgrade(&hosts).unwrap();
 }
 
-fn there_and_back(hosts: &Hosts) -> Result<()> {
+fn upgrade_and_downgrade(hosts: &Hosts) -> Result<()> {
     hosts.each(|host| host.start_daemon(&[]))?;
     form(hosts)?;
-    at_rest(hosts)?;
+    ensure_stable(hosts)?;
     serve(hosts, REPLICAS)?;
     let before = containers(hosts)?;
     let raises_level = level(&hosts[0])? < ClusterVersion::NEWEST;
     let probe = Probe::start(hosts.client(), published(hosts, |_| true), RATE)?;
 
-    replace(hosts, &hosts[0], this(), &probe)?;
+    replace(hosts, &hosts[0], current_binary(), &probe)?;
     // Between releases of the same level, downgrades need no hold.
     if raises_level {
         hosts[0].swarmr(&["update", "--hold-level"])?.ok()?;
     }
-    let former = former();
-    let turns = ORDERS
-        .into_iter()
-        .flat_map(|order| [("up", order, this()), ("down", order, &former)]);
-    for (way, order, program) in turns.chain([("up", ORDERS[0], this())]) {
+    let previous_binary = previous_binary();
+    let turns = ORDERS.into_iter().flat_map(|order| {
+        [
+            ("up", order, current_binary()),
+            ("down", order, &previous_binary),
+        ]
+    });
+    for (way, order, program) in turns.chain([("up", ORDERS[0], current_binary())]) {
         let turn = format!("{way} in the order {order:?}");
         replace_all(hosts, order, program, &probe).context(turn.clone())?;
         let now = containers(hosts)?;
@@ -67,7 +72,10 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
         }
         Ok(())
     })?;
-    println!("a rolling update afterwards: {}", all_answered(&probe)?);
+    println!(
+        "a rolling update afterwards: {}",
+        check_no_failed_requests(&probe)?
+    );
     Ok(())
 }
 
@@ -78,11 +86,11 @@ fn level(host: &Host) -> Result<ClusterVersion> {
 
 fn replace_all(hosts: &Hosts, order: [usize; 3], program: &Path, probe: &Probe) -> Result<()> {
     let leader = leader(hosts)?.address();
-    let led = hosts.iter().position(|host| leader == host.address());
-    let led = led.context("no host has the leader's address")?;
+    let leader_index = hosts.iter().position(|host| leader == host.address());
+    let leader_index = leader_index.context("no host has the leader's address")?;
     order
         .into_iter()
-        .try_for_each(|place| replace(hosts, &hosts[(led + place) % 3], program, probe))
+        .try_for_each(|place| replace(hosts, &hosts[(leader_index + place) % 3], program, probe))
 }
 
 /// Replaces a host's binary. Returns when the host serves again and every request in flight has
@@ -94,7 +102,7 @@ fn replace(hosts: &Hosts, host: &Host, program: &Path, probe: &Probe) -> Result<
     host.replace_program(program)?;
     host.stop_daemon()?;
     host.start_daemon(&[])?;
-    at_rest(hosts)?;
+    ensure_stable(hosts)?;
     eventually("the data path is healthy", WAIT_LIMIT, || {
         host.swarmr(&["network", "doctor", "--dry-run"])?.ok()
     })?;
@@ -102,15 +110,15 @@ fn replace(hosts: &Hosts, host: &Host, program: &Path, probe: &Probe) -> Result<
         "{} runs {}: {}",
         host.name(),
         program.display(),
-        all_answered(probe)?
+        check_no_failed_requests(probe)?
     );
     Ok(())
 }
 
-fn at_rest(hosts: &Hosts) -> Result<()> {
+fn ensure_stable(hosts: &Hosts) -> Result<()> {
     eventually("all managers see each other", WAIT_LIMIT, || {
         hosts
-            .each(|host| host.swarmr_api()?.at_rest(3, 3))
+            .each(|host| host.swarmr_api()?.ensure_stable(3, 3))
             .map(drop)
     })
 }

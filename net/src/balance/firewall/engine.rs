@@ -22,7 +22,7 @@ const CONFIRM_AFTER: Duration = Duration::from_millis(500);
 /// Time after a bridge appears during which every apply copies the engine's rules again, because
 /// the engine creates a bridge before it writes the bridge's rules. The periodic drift check finds
 /// rules that are written later.
-const RULES_FOLLOW_WITHIN: Duration = Duration::from_secs(10);
+const NEW_BRIDGE_WINDOW: Duration = Duration::from_secs(10);
 
 /// The saved copies of the engine's IPv4 and IPv6 iptables rules.
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ impl EngineRules {
     /// Whether the engine may still be writing the rules of a new bridge.
     pub(crate) fn expects_rules(&self) -> bool {
         self.changed_at
-            .is_some_and(|at| at.elapsed() < RULES_FOLLOW_WITHIN)
+            .is_some_and(|at| at.elapsed() < NEW_BRIDGE_WINDOW)
     }
 
     /// Refreshes the copies, unless the nftables `generation` is the same as at the last copy.

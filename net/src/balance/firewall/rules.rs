@@ -47,7 +47,9 @@ impl Traffic {
         let encrypted = overlay.networks.iter().filter(|network| {
             family == Family::V4 && network.underlay.as_deref() == Some(tunnel::DEVICE)
         });
-        let relayed = relayed.iter().filter(|binding| binding.speaks(family));
+        let relayed = relayed
+            .iter()
+            .filter(|binding| binding.accepts_family(family));
         Self {
             bridges: bridges(family, overlay),
             tunnelled_ports: encrypted.map(|network| network.port).collect(),

@@ -22,7 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::socket::{addresses, bind, is_impossible};
+use self::socket::{addresses, bind, is_unsupported};
 use super::activator::{ACTIVATION_PORT, original_port};
 use super::holder::holder_of;
 use super::relay::{Relays, serve};
@@ -225,7 +225,7 @@ impl PortHold {
                     ipv6: ip.is_ipv6(),
                     task: None,
                 }),
-                Err(error) if is_impossible(&error, ip) => {
+                Err(error) if is_unsupported(&error, ip) => {
                     tracing::debug!(%error, %binding, "address is not available; not reserving the port on it");
                 }
                 Err(error) => return Err(problem(binding, &error)),
@@ -294,7 +294,7 @@ mod tests {
         listener.local_addr().unwrap().port()
     }
 
-    fn wants(
+    fn desired_ports(
         bindings: impl IntoIterator<Item = PortBinding>,
     ) -> BTreeMap<PortBinding, DesiredRelay> {
         let bindings = bindings.into_iter();
@@ -319,7 +319,10 @@ mod tests {
         let other = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
         let port = other.local_addr().unwrap().port();
         let mut holds = Holds::default();
-        let problems = holds.take(&wants([PortBinding::everywhere(Protocol::Tcp, port)]));
+        let problems = holds.take(&desired_ports([PortBinding::everywhere(
+            Protocol::Tcp,
+            port,
+        )]));
         let text = problems[0].to_string();
         assert!(
             text.starts_with(&format!("port {port}/tcp is in use by ")),
@@ -330,11 +333,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_held_port_cannot_be_taken_until_it_is_let_go() {
+    async fn held_port_cannot_be_bound_until_released() {
         let port = some_port();
         let mut holds = Holds::default();
         let both = [Protocol::Tcp, Protocol::Udp];
-        let wanted = wants(both.map(|it| PortBinding::everywhere(it, port)));
+        let wanted = desired_ports(both.map(|it| PortBinding::everywhere(it, port)));
         assert!(eventually(|| holds.take(&wanted).is_empty()));
         let error = std::net::TcpListener::bind(("0.0.0.0", port)).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
@@ -348,25 +351,25 @@ mod tests {
         }));
     }
     #[tokio::test]
-    async fn a_port_is_held_at_its_address_also_before_the_host_has_that() {
+    async fn port_is_bound_before_its_address_is_assigned() {
         let port = some_port();
         let at = |ip: &str| PortBinding {
             host_ip: ip.parse().ok(),
             ..PortBinding::everywhere(Protocol::Tcp, port)
         };
         let mut holds = Holds::default();
-        let wanted = wants(["127.0.0.2", "127.0.0.3", "192.0.2.5"].map(at));
+        let wanted = desired_ports(["127.0.0.2", "127.0.0.3", "192.0.2.5"].map(at));
         assert!(eventually(|| holds.take(&wanted).is_empty()));
         assert_eq!(holds.held().len(), 3);
         // Rebind to all addresses, then to single addresses again.
-        for wanted in [wants([at("")]), wanted] {
+        for wanted in [desired_ports([at("")]), wanted] {
             assert!(eventually(|| holds.take(&wanted).is_empty()));
             assert!(holds.held().iter().eq(wanted.keys()));
         }
         let error = std::net::TcpListener::bind(("127.0.0.2", port)).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         let free = std::net::TcpListener::bind(("127.0.0.4", port)).unwrap();
-        let text = holds.take(&wants([at("127.0.0.4")]))[0].to_string();
+        let text = holds.take(&desired_ports([at("127.0.0.4")]))[0].to_string();
         let start = format!("port 127.0.0.4:{port}/tcp is in use by ");
         assert!(text.starts_with(&start), "{text}");
         drop(free);

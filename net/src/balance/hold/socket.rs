@@ -57,7 +57,7 @@ pub(super) fn bind(protocol: Protocol, address: SocketAddr) -> io::Result<Socket
 
 /// Returns whether no process on this host could bind the port, because the kernel lacks the
 /// protocol or IPv6.
-pub(super) fn is_impossible(error: &io::Error, ip: IpAddr) -> bool {
+pub(super) fn is_unsupported(error: &io::Error, ip: IpAddr) -> bool {
     let code = error.raw_os_error().map(Errno::from_raw);
     let no_protocol = matches!(code, Some(Errno::EPROTONOSUPPORT | Errno::ESOCKTNOSUPPORT));
     no_protocol || ip.is_ipv6() && error.kind() != io::ErrorKind::AddrInUse

@@ -121,7 +121,7 @@ impl Renderer<'_> {
             let mut set = Collection::new(&format!("type {}", family.kind()));
             let own = addresses.iter().filter(|it| family_of(**it) == family);
             own.for_each(|address| set.insert(address));
-            self.add_set(format!("{name}_{}", family.word()), set);
+            self.add_set(format!("{name}_{}", family.nft_keyword()), set);
         }
     }
 
@@ -234,7 +234,7 @@ impl Renderer<'_> {
             }
             let ports = port_matches(&rule.ports);
             for family in FAMILIES {
-                let ip = family.word();
+                let ip = family.nft_keyword();
                 let accept = |rules: &mut Vec<String>, peer: &str| {
                     let start = format!("{ip} {own} @{policy}_{ip} {peer}");
                     rules.extend(ports.iter().map(|ports| format!("{start}{ports}accept")));
@@ -318,7 +318,7 @@ impl Renderer<'_> {
 
 /// Returns one rule for each address family.
 fn both(rule: impl Fn(&str) -> String) -> [String; 2] {
-    FAMILIES.map(|family| rule(family.word()))
+    FAMILIES.map(|family| rule(family.nft_keyword()))
 }
 
 const fn family_of(address: IpAddr) -> Family {

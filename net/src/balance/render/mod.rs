@@ -16,7 +16,7 @@ use crate::dns::LISTEN_PORT;
 
 /// Largest slot count whose non-sticky `Class` always has a set and a rule, even if unused. Scaling
 /// a service within this range therefore changes no rule.
-const PREPARED: u32 = 16;
+const MAX_PREALLOCATED_CLASS: u32 = 16;
 /// Seed of the hash that picks a client's slot for sticky services. It is the same on every host,
 /// so a client gets the same slot through any of them.
 const STICKY_SEED: u32 = 0x5357_524d;
@@ -35,7 +35,7 @@ pub(super) fn render<A: Address>(
         family: A::FAMILY,
         ..Ruleset::default()
     };
-    add_inside(&side.segments, &mut ruleset);
+    add_local_sets(&side.segments, &mut ruleset);
     add_services(services, &mut ruleset);
     for scope in [Scope::Port, Scope::Address] {
         add_ports(scope, ports, &mut ruleset);
@@ -58,7 +58,7 @@ pub(super) fn render<A: Address>(
 }
 
 /// Adds the sets of this host's bridges and addresses on the overlays.
-fn add_inside<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
+fn add_local_sets<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let mut bridges = Collection::new("type ifname");
     let mut internal = Collection::new("type ifname");
     let mut within = Collection::new("type ifname . ifname");
@@ -86,9 +86,9 @@ fn add_inside<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
 /// Adds the rules that pick a backend slot for a VIP. No rule belongs to one service, because the
 /// kernel validates every rule of a table when one changes.
 fn add_services(classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
-    let ip = ruleset.family.word();
+    let ip = ruleset.family.nft_keyword();
     let mut rules = Vec::new();
-    for class in with_prepared(classes) {
+    for class in with_preallocated(classes) {
         let set = Set::Services(class);
         declare(set, ruleset);
         let number = slot_expression(class, ip);
@@ -115,10 +115,10 @@ pub(super) fn add_vip_ports(classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
 
 /// Adds the rules that pick a backend slot for a port.
 fn add_ports(scope: Scope, classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
-    let ip = ruleset.family.word();
+    let ip = ruleset.family.nft_keyword();
     let key = scope.key(ip);
     let mut rules = Vec::new();
-    for class in with_prepared(classes) {
+    for class in with_preallocated(classes) {
         let set = Set::Ports(scope, class);
         declare(set, ruleset);
         let number = slot_expression(class, ip);
@@ -133,10 +133,10 @@ fn add_ports(scope: Scope, classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
     chains.insert(format!("ports{scope}"), Chain::plain(rules));
 }
 
-fn with_prepared(classes: &BTreeSet<Class>) -> BTreeSet<Class> {
-    let prepared = (1..=PREPARED).map(|places| Class {
+fn with_preallocated(classes: &BTreeSet<Class>) -> BTreeSet<Class> {
+    let prepared = (1..=MAX_PREALLOCATED_CLASS).map(|slots| Class {
         sticky: false,
-        places,
+        slots,
     });
     prepared.chain(classes.iter().copied()).collect()
 }
@@ -144,11 +144,11 @@ fn with_prepared(classes: &BTreeSet<Class>) -> BTreeSet<Class> {
 /// Returns the expression that picks a slot. It is not round robin, because a client that
 /// alternates between two services would always get the same slot of each.
 fn slot_expression(class: Class, ip: &str) -> String {
-    let places = class.places;
+    let slots = class.slots;
     if class.sticky {
-        format!("jhash {ip} saddr mod {places} seed {STICKY_SEED:#x}")
+        format!("jhash {ip} saddr mod {slots} seed {STICKY_SEED:#x}")
     } else {
-        format!("numgen random mod {places}")
+        format!("numgen random mod {slots}")
     }
 }
 
@@ -192,7 +192,7 @@ pub(super) fn declare(set: Set, ruleset: &mut Ruleset) {
 /// Adds the NAT chains that lead to a backend, for incoming packets and for the host's own, which
 /// use a different hook.
 fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
-    let ip = ruleset.family.word();
+    let ip = ruleset.family.nft_keyword();
     let elsewhere = match ruleset.family {
         Family::V4 => String::new(),
         Family::V6 => format!("{ip} daddr != {OWN6} "),

@@ -71,7 +71,7 @@ fn rendered6() -> Ruleset {
 }
 
 fn classes() -> (BTreeSet<Class>, BTreeSet<Class>) {
-    let class = |sticky, places| Class { sticky, places };
+    let class = |sticky, slots| Class { sticky, slots };
     let services = BTreeSet::from([class(false, 40), class(true, 2)]);
     (services, BTreeSet::new())
 }
@@ -93,13 +93,13 @@ fn the_example_renders_to_the_golden_tables() {
 }
 
 #[test]
-fn every_lead_has_its_chain() {
+fn every_jump_target_exists() {
     for ruleset in [rendered(), rendered6()] {
-        check_leads(&ruleset);
+        check_jump_targets(&ruleset);
     }
 }
 
-fn check_leads(ruleset: &Ruleset) {
+fn check_jump_targets(ruleset: &Ruleset) {
     let rules = ruleset.chains.values().flat_map(|chain| &chain.rules);
     let mut leads = 0;
     for rule in rules {

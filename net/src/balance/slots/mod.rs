@@ -38,7 +38,7 @@ struct KeySlots<A> {
     /// change, for packets that are being evaluated during the update.
     trailing: Option<Class>,
     /// The backend in each slot. Only the first `class.places` slots are picked.
-    places: Vec<Backend<A>>,
+    slots: Vec<Backend<A>>,
 }
 
 /// The backend slots of all VIPs and published ports.
@@ -48,8 +48,8 @@ pub(super) struct BackendSlots<A> {
     vips: Vec<DesiredVip<A>>,
     vip_ports: Vec<DesiredVipPort<A>>,
     published: Vec<DesiredPort<A>>,
-    shown: Vec<A>,
-    placed: BTreeMap<Key<A>, KeySlots<A>>,
+    local_vips: Vec<A>,
+    key_slots: BTreeMap<Key<A>, KeySlots<A>>,
     /// Reference counts of VIPs and of serving containers.
     addresses: BTreeMap<A, u32>,
     backends: BTreeMap<A, u32>,
@@ -73,8 +73,8 @@ impl<A> Default for BackendSlots<A> {
             vips: Vec::new(),
             vip_ports: Vec::new(),
             published: Vec::new(),
-            shown: Vec::new(),
-            placed: BTreeMap::new(),
+            local_vips: Vec::new(),
+            key_slots: BTreeMap::new(),
             addresses: BTreeMap::new(),
             backends: BTreeMap::new(),
             services: BTreeSet::new(),
@@ -103,36 +103,36 @@ impl<A: Address> BackendSlots<A> {
         let whole = self.subnets != subnets;
         // These VIPs are local addresses of the bridges, so they belong in the VIP set whether or
         // not a service uses them.
-        self.show(&side.shown, &mut change);
-        let (gone, come) = differing(&self.vips, &side.vips, whole);
-        let come = &side.vips[come];
-        let gone: Vec<_> = self.vips.splice(gone, come.iter().cloned()).collect();
-        let kept: BTreeSet<A> = come.iter().map(|it| it.address).collect();
+        self.sync_local_vips(&side.local_vips, &mut change);
+        let (gone, added) = changed_ranges(&self.vips, &side.vips, whole);
+        let added = &side.vips[added];
+        let gone: Vec<_> = self.vips.splice(gone, added.iter().cloned()).collect();
+        let kept: BTreeSet<A> = added.iter().map(|it| it.address).collect();
         for vip in gone.iter().filter(|it| !kept.contains(&it.address)) {
             self.place(Key::Service(vip.address), None, &mut change);
         }
         // Addresses are looked up in the new subnets from here on.
         self.subnets = subnets;
-        for vip in come {
-            self.place_vip(vip, &mut change);
+        for vip in added {
+            self.update_vip(vip, &mut change);
         }
-        let (gone, come) = differing(&self.published, &side.published, whole);
-        let come = &side.published[come];
-        let gone: Vec<_> = self.published.splice(gone, come.iter().cloned()).collect();
-        let kept: BTreeSet<_> = come.iter().map(DesiredPort::binding).collect();
+        let (gone, added) = changed_ranges(&self.published, &side.published, whole);
+        let added = &side.published[added];
+        let gone: Vec<_> = self.published.splice(gone, added.iter().cloned()).collect();
+        let kept: BTreeSet<_> = added.iter().map(DesiredPort::binding).collect();
         for port in gone.iter().map(DesiredPort::binding) {
             if !kept.contains(&port) {
                 self.place(Key::Port(port), None, &mut change);
             }
         }
-        for port in come {
-            self.place_port(port, &mut change);
+        for port in added {
+            self.update_port(port, &mut change);
         }
-        self.follow_vip_ports(&side.vip_ports, whole, &mut change);
+        self.sync_vip_ports(&side.vip_ports, whole, &mut change);
         change
     }
 
-    fn follow_vip_ports(
+    fn sync_vip_ports(
         &mut self,
         desired: &[DesiredVipPort<A>],
         whole: bool,
@@ -145,21 +145,22 @@ impl<A: Address> BackendSlots<A> {
                 host_ip: Some(port.address.into()),
             })
         };
-        let (gone, come) = differing(&self.vip_ports, desired, whole);
-        let come = &desired[come];
-        let gone: Vec<_> = self.vip_ports.splice(gone, come.iter().cloned()).collect();
-        let kept: BTreeSet<_> = come.iter().map(key).collect();
+        let (gone, added) = changed_ranges(&self.vip_ports, desired, whole);
+        let added = &desired[added];
+        let gone: Vec<_> = self.vip_ports.splice(gone, added.iter().cloned()).collect();
+        let kept: BTreeSet<_> = added.iter().map(key).collect();
         for key in gone.iter().map(key).filter(|it| !kept.contains(it)) {
             self.place(key, None, change);
         }
-        for port in come {
+        for port in added {
             let backends = port.backends.iter().copied();
             let to_nodes = port.to_nodes && self.subnets.observed(port.address);
             let reachable = backends.filter(|(it, _)| {
                 self.subnets.join(port.address, *it) || (to_nodes && !self.subnets.observed(*it))
             });
-            let placed = self.arranged(key(port), reachable.collect(), port.sticky, &port.name);
-            self.place(key(port), Some(placed), change);
+            let key_slots =
+                self.compute_slots(key(port), reachable.collect(), port.sticky, &port.name);
+            self.place(key(port), Some(key_slots), change);
         }
     }
 
@@ -176,26 +177,26 @@ impl<A: Address> BackendSlots<A> {
 
     /// Returns all elements that should be in the kernel.
     pub(super) fn elements(&self) -> Vec<Element<A>> {
-        let placed = self.placed.iter();
-        let placed = placed.flat_map(|(key, placed)| placed.elements(*key));
+        let key_slots = self.key_slots.iter();
+        let key_slots = key_slots.flat_map(|(key, key_slots)| key_slots.elements(*key));
         let addresses = self.addresses.keys().copied().map(Element::VipAddress);
         let backends = self.backends.keys().copied().map(Element::OwnCall);
-        placed.chain(addresses).chain(backends).collect()
+        key_slots.chain(addresses).chain(backends).collect()
     }
 
-    fn show(&mut self, shown: &[A], change: &mut Change<A>) {
-        if shown == self.shown {
+    fn sync_local_vips(&mut self, local_vips: &[A], change: &mut Change<A>) {
+        if local_vips == self.local_vips {
             return;
         }
-        for address in shown {
-            count_up(&mut self.addresses, *address, Element::VipAddress, change);
+        for address in local_vips {
+            increment_refcount(&mut self.addresses, *address, Element::VipAddress, change);
         }
-        for address in std::mem::replace(&mut self.shown, shown.to_vec()) {
-            count_down(&mut self.addresses, address, Element::VipAddress, change);
+        for address in std::mem::replace(&mut self.local_vips, local_vips.to_vec()) {
+            decrement_refcount(&mut self.addresses, address, Element::VipAddress, change);
         }
     }
 
-    fn place_vip(&mut self, vip: &DesiredVip<A>, change: &mut Change<A>) {
+    fn update_vip(&mut self, vip: &DesiredVip<A>, change: &mut Change<A>) {
         let key = Key::Service(vip.address);
         if !self.subnets.observed(vip.address) {
             return self.place(key, None, change);
@@ -203,22 +204,22 @@ impl<A: Address> BackendSlots<A> {
         let backends = vip.backends.iter().copied();
         let reachable = backends.filter(|it| self.subnets.join(vip.address, *it));
         let reachable = reachable.map(|it| (it, 0)).collect();
-        let placed = self.arranged(key, reachable, vip.sticky, &vip.name);
-        self.place(key, Some(placed), change);
+        let key_slots = self.compute_slots(key, reachable, vip.sticky, &vip.name);
+        self.place(key, Some(key_slots), change);
     }
 
-    fn place_port(&mut self, port: &DesiredPort<A>, change: &mut Change<A>) {
+    fn update_port(&mut self, port: &DesiredPort<A>, change: &mut Change<A>) {
         let key = Key::Port(port.binding());
         let backends = port.backends.iter().copied();
         let targets: BTreeMap<A, u16> = port.targets.iter().copied().collect();
         let reachable = backends.filter(|it| self.subnets.observed(*it));
         let reachable = reachable.map(|it| (it, *targets.get(&it).unwrap_or(&port.target_port)));
-        let placed = self.arranged(key, reachable.collect(), port.sticky, &port.name);
-        self.place(key, Some(placed), change);
+        let key_slots = self.compute_slots(key, reachable.collect(), port.sticky, &port.name);
+        self.place(key, Some(key_slots), change);
     }
 
     /// Computes the new slots for `key` from its current ones.
-    fn arranged(
+    fn compute_slots(
         &self,
         key: Key<A>,
         mut backends: Vec<Backend<A>>,
@@ -226,89 +227,93 @@ impl<A: Address> BackendSlots<A> {
         name: &str,
     ) -> KeySlots<A> {
         backends.sort_unstable();
-        let before = self.placed.get(&key);
+        let before = self.key_slots.get(&key);
         let (before_places, before_class) = match before {
-            Some(before) => (before.drawn(), before.class),
+            Some(before) => (before.selectable(), before.class),
             None => (&[][..], None),
         };
         // Sticky slots must be in the same order on every host. Otherwise each remaining backend
         // keeps its slot.
-        let mut places = if sticky {
+        let mut slots = if sticky {
             backends
         } else {
             assign_slots(before_places, backends)
         };
-        let count = places.len();
+        let count = slots.len();
         let class = u32::try_from(count).ok().filter(|count| *count > 0);
-        let class = class.map(|places| Class { sticky, places });
+        let class = class.map(|slots| Class { sticky, slots });
         if count > 0 {
             for place in count..before_places.len() {
-                places.push(places[place % count]);
+                slots.push(slots[place % count]);
             }
         }
         KeySlots {
             comment: comment(name),
             class,
             trailing: before_class.filter(|it| class.is_some_and(|class| class < *it)),
-            places,
+            slots,
         }
     }
 
     /// Sets or removes the slots for `key` and records the edits.
-    fn place(&mut self, key: Key<A>, placed: Option<KeySlots<A>>, change: &mut Change<A>) {
-        let before = self.placed.remove(&key);
+    fn place(&mut self, key: Key<A>, key_slots: Option<KeySlots<A>>, change: &mut Change<A>) {
+        let before = self.key_slots.remove(&key);
         // Count the new references first, so that an address that stays in use never loses its
         // element.
-        if let Some(placed) = &placed {
+        if let Some(key_slots) = &key_slots {
             let classes = match key {
                 Key::Service(_) => &mut self.services,
                 Key::Port(_) => &mut self.ports,
                 Key::VipPort(_) => &mut self.mapped,
             };
-            classes.extend(placed.class);
+            classes.extend(key_slots.class);
             if let Key::Service(address) = key {
-                count_up(&mut self.addresses, address, Element::VipAddress, change);
+                increment_refcount(&mut self.addresses, address, Element::VipAddress, change);
             }
-            for address in placed.distinct() {
-                count_up(&mut self.backends, address, Element::OwnCall, change);
+            for address in key_slots.distinct() {
+                increment_refcount(&mut self.backends, address, Element::OwnCall, change);
             }
         }
         if let Some(before) = &before {
             if let Key::Service(address) = key {
-                count_down(&mut self.addresses, address, Element::VipAddress, change);
+                decrement_refcount(&mut self.addresses, address, Element::VipAddress, change);
             }
             for address in before.distinct() {
-                let gone = count_down(&mut self.backends, address, Element::OwnCall, change);
+                let gone =
+                    decrement_refcount(&mut self.backends, address, Element::OwnCall, change);
                 change.left |= gone;
             }
         }
-        if before != placed {
+        if before != key_slots {
             let elements = |it: &Option<KeySlots<A>>| -> BTreeSet<Element<A>> {
                 it.iter().flat_map(|it| it.elements(key)).collect()
             };
             let old = elements(&before);
-            let new = elements(&placed);
+            let new = elements(&key_slots);
             let gone = old.difference(&new).cloned().map(Edit::Delete);
             change.edits.extend(gone);
-            let come = new.difference(&old).cloned().map(Edit::Add);
-            change.edits.extend(come);
+            let added = new.difference(&old).cloned().map(Edit::Add);
+            change.edits.extend(added);
         }
-        if let Some(placed) = placed {
-            self.placed.insert(key, placed);
+        if let Some(key_slots) = key_slots {
+            self.key_slots.insert(key, key_slots);
         }
     }
 }
 
 impl<A: Address> KeySlots<A> {
     /// Returns the slots that can be picked for new connections.
-    fn drawn(&self) -> &[Backend<A>] {
-        let count = self.class.map_or(0, |class| class.places);
+    fn selectable(&self) -> &[Backend<A>] {
+        let count = self.class.map_or(0, |class| class.slots);
         let count = usize::try_from(count).unwrap_or(usize::MAX);
-        self.places.get(..count).unwrap_or(&self.places)
+        self.slots.get(..count).unwrap_or(&self.slots)
     }
 
     fn distinct(&self) -> BTreeSet<A> {
-        self.drawn().iter().map(|(address, _)| *address).collect()
+        self.selectable()
+            .iter()
+            .map(|(address, _)| *address)
+            .collect()
     }
 
     fn elements(&self, key: Key<A>) -> Vec<Element<A>> {
@@ -336,7 +341,7 @@ impl<A: Address> KeySlots<A> {
                 },
             });
         }
-        for (place, &(address, target)) in (0..).zip(&self.places) {
+        for (place, &(address, target)) in (0..).zip(&self.slots) {
             elements.push(match key {
                 Key::Service(service) => Element::Backend {
                     service,
@@ -367,7 +372,7 @@ fn assign_slots<A: Copy + Ord>(before: &[A], backends: Vec<A>) -> Vec<A> {
     for backend in &backends {
         *left.entry(*backend).or_default() += 1;
     }
-    let mut places: Vec<Option<A>> = before
+    let mut slots: Vec<Option<A>> = before
         .iter()
         .take(backends.len())
         .map(|backend| {
@@ -376,12 +381,12 @@ fn assign_slots<A: Copy + Ord>(before: &[A], backends: Vec<A>) -> Vec<A> {
             Some(*backend)
         })
         .collect();
-    places.resize(backends.len(), None);
+    slots.resize(backends.len(), None);
     let others = left
         .into_iter()
         .flat_map(|(backend, count)| std::iter::repeat_n(backend, count));
     let mut others = others.collect::<Vec<_>>().into_iter();
-    let filled = places
+    let filled = slots
         .into_iter()
         .map(|place| place.or_else(|| others.next()));
     filled.flatten().collect()
@@ -389,7 +394,7 @@ fn assign_slots<A: Copy + Ord>(before: &[A], backends: Vec<A>) -> Vec<A> {
 
 /// Returns the index ranges of `old` and `new` that remain after removing their common prefix and
 /// suffix. If `whole` is set, returns the full ranges.
-fn differing<T: PartialEq>(old: &[T], new: &[T], whole: bool) -> (Range<usize>, Range<usize>) {
+fn changed_ranges<T: PartialEq>(old: &[T], new: &[T], whole: bool) -> (Range<usize>, Range<usize>) {
     if whole {
         return (0..old.len(), 0..new.len());
     }
@@ -400,7 +405,7 @@ fn differing<T: PartialEq>(old: &[T], new: &[T], whole: bool) -> (Range<usize>, 
     (begin..old.len() - end, begin..new.len() - end)
 }
 
-fn count_up<A: Address>(
+fn increment_refcount<A: Address>(
     counts: &mut BTreeMap<A, u32>,
     address: A,
     element: fn(A) -> Element<A>,
@@ -414,7 +419,7 @@ fn count_up<A: Address>(
 }
 
 /// Decrements the reference count and returns whether it reached zero.
-fn count_down<A: Address>(
+fn decrement_refcount<A: Address>(
     counts: &mut BTreeMap<A, u32>,
     address: A,
     element: fn(A) -> Element<A>,

@@ -37,12 +37,12 @@ fn subnet(third: u8, internal: bool) -> Segment<Ipv4Addr> {
 
 fn side(
     segments: Vec<Segment<Ipv4Addr>>,
-    shown: Vec<Ipv4Addr>,
+    local_vips: Vec<Ipv4Addr>,
     balance: &DesiredBalancing,
 ) -> FamilyInputs<'_, Ipv4Addr> {
     FamilyInputs {
         segments,
-        shown,
+        local_vips,
         vips: Cow::Borrowed(&balance.vips),
         vip_ports: Cow::Borrowed(&balance.vip_ports),
         published: Cow::Borrowed(&balance.published),
@@ -121,7 +121,7 @@ impl Kernel {
         let asked = classes.iter().find(|class| {
             at.0.contains_key(&(Set::Services(**class), service.to_string()))
         });
-        let places = asked.map_or(0, |class| class.places);
+        let slots = asked.map_or(0, |class| class.slots);
         let lead = |place| {
             let key = (Set::Backends, format!("{service} . {place}"));
             match then.0.get(&key) {
@@ -129,34 +129,34 @@ impl Kernel {
                 _ => None,
             }
         };
-        (0..places).map(lead).collect()
+        (0..slots).map(lead).collect()
     }
 }
 
 #[test]
-fn a_change_of_one_service_names_no_other() {
-    let mut places = BackendSlots::default();
+fn service_change_edits_no_other_service() {
+    let mut slots = BackendSlots::default();
     let mut vips = vec![
         vip(100, &[11, 12, 13], false),
         vip(101, &[14], false),
         vip(102, &[15], false),
     ];
     let desired = balance(vips.clone(), Vec::new());
-    places.follow(&side(subnets(), Vec::new(), &desired));
+    slots.follow(&side(subnets(), Vec::new(), &desired));
     vips[0].backends.remove(0);
     let desired = balance(vips, Vec::new());
-    let change = places.follow(&side(subnets(), Vec::new(), &desired));
-    let class = |places| Class {
+    let change = slots.follow(&side(subnets(), Vec::new(), &desired));
+    let class = |slots| Class {
         sticky: false,
-        places,
+        slots,
     };
     let lead = |place, last| Element::Backend {
         service: ip(100),
         place,
         address: ip(last),
     };
-    let service = |places| Element::Service {
-        class: class(places),
+    let service = |slots| Element::Service {
+        class: class(slots),
         address: ip(100),
         comment: "web-100".to_owned(),
     };
@@ -176,15 +176,15 @@ fn a_change_of_one_service_names_no_other() {
 
 #[test]
 fn unreachable_backends_are_omitted() {
-    let mut places = BackendSlots::default();
+    let mut slots = BackendSlots::default();
     let far = Ipv4Addr::new(198, 51, 100, 1);
     let internal = Ipv4Addr::new(10, 0, 2, 11);
     let mut lost = vip(100, &[], false);
     lost.backends = vec![far, internal];
     let desired = balance(vec![lost], vec![port(80, vec![far])]);
-    places.follow(&side(subnets(), Vec::new(), &desired));
+    slots.follow(&side(subnets(), Vec::new(), &desired));
     assert_eq!(
-        places.elements(),
+        slots.elements(),
         [
             Element::Held(PortBinding::everywhere(Protocol::Tcp, 80)),
             Element::VipAddress(ip(100))
@@ -193,11 +193,11 @@ fn unreachable_backends_are_omitted() {
 }
 
 #[test]
-fn a_backend_of_two_places_gets_twice_as_many() {
-    let mut places = BackendSlots::default();
+fn backend_with_weight_two_gets_twice_the_slots() {
+    let mut slots = BackendSlots::default();
     let desired = balance(vec![vip(100, &[11, 12, 11], false)], Vec::new());
-    places.follow(&side(subnets(), Vec::new(), &desired));
-    let elements = places.elements();
+    slots.follow(&side(subnets(), Vec::new(), &desired));
+    let elements = slots.elements();
     let leads = |to: u8| {
         let mut leads = elements.iter();
         let lead = |it: &&Element<Ipv4Addr>| matches!(it, Element::Backend { address, .. } if *address == ip(to));
@@ -228,27 +228,27 @@ fn some_balance() -> impl Strategy<Value = DesiredBalancing> {
 
 proptest! {
     #[test]
-    fn the_kernel_follows_and_no_call_is_lost_between(
+    fn incremental_edits_converge_without_dropping_connections(
         wants in prop::collection::vec((some_balance(), any::<bool>()), 1..8),
     ) {
-        let mut places = BackendSlots::default();
+        let mut slots = BackendSlots::default();
         let mut kernel = Kernel::default();
         let mut before = DesiredBalancing::default();
-        for (desired, shown) in &wants {
+        for (desired, local_vips) in &wants {
             let old = kernel.clone();
-            let subnets = if *shown {
+            let subnets = if *local_vips {
                 subnets()
             } else {
                 vec![subnet(1, false)]
             };
-            let shown = shown.then(|| ip(105));
-            let change = places.follow(&side(subnets, shown.into_iter().collect(), desired));
+            let local_vips = local_vips.then(|| ip(105));
+            let change = slots.follow(&side(subnets, local_vips.into_iter().collect(), desired));
             kernel.take(&change.edits);
-            let expected: BTreeSet<Element<Ipv4Addr>> = places.elements().into_iter().collect();
+            let expected: BTreeSet<Element<Ipv4Addr>> = slots.elements().into_iter().collect();
             let observed: BTreeSet<Element<Ipv4Addr>> = kernel.0.values().cloned().collect();
             prop_assert_eq!(&observed, &expected);
             for vip in &desired.vips {
-                let (classes, _) = places.classes();
+                let (classes, _) = slots.classes();
                 let set: BTreeSet<Ipv4Addr> = vip.backends.iter().copied().collect();
                 let leads = Kernel::leads(&kernel, &kernel, vip.address, classes);
                 let now: BTreeSet<_> = leads.iter().copied().flatten().collect();
@@ -268,15 +268,15 @@ proptest! {
     }
 
     #[test]
-    fn a_rule_that_was_passed_is_followed_by_one_that_knows_the_service(
+    fn packet_in_flight_during_update_matches_a_later_class(
         first in some_balance(), second in some_balance(), passed in 0_usize..12,
     ) {
-        let mut places = BackendSlots::default();
+        let mut slots = BackendSlots::default();
         let mut old = Kernel::default();
-        old.take(&places.follow(&side(subnets(), Vec::new(), &first)).edits);
+        old.take(&slots.follow(&side(subnets(), Vec::new(), &first)).edits);
         let mut new = old.clone();
-        new.take(&places.follow(&side(subnets(), Vec::new(), &second)).edits);
-        let (classes, _) = places.classes();
+        new.take(&slots.follow(&side(subnets(), Vec::new(), &second)).edits);
+        let (classes, _) = slots.classes();
         for vip in second.vips.iter().filter(|it| !it.backends.is_empty()) {
             let served = first.vips.iter().any(|it| it.address == vip.address && !it.backends.is_empty());
             // The first rules are evaluated before the change, and the others after it.

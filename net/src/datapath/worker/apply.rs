@@ -29,9 +29,9 @@ impl Worker {
             self.tunnel(&desired, &mut problems).await;
         }
         let plan = self.build(&desired.overlay, &mut problems).await;
-        let ready = in_place(&desired.overlay, plan.as_ref());
+        let ready = with_existing_bridges(&desired.overlay, plan.as_ref());
         self.firewall
-            .set_relayed_ports(desired.balance.ever_relayed());
+            .set_relayed_ports(desired.balance.possibly_relayed_ports());
         self.tables.set_tunnel_peers(desired.tunnel.as_ref());
         let outcome = if is_first {
             // The rules in the kernel may come from a release whose resolver listened on port 53.
@@ -54,7 +54,7 @@ impl Worker {
             let shrunk = self.overlay.shrink(&desired.overlay, &plan).await;
             problems.extend(shrunk.into_iter().map(Problem::from));
         }
-        self.whole = self.overlay.has_done(&desired.overlay);
+        self.is_overlay_complete = self.overlay.is_applied(&desired.overlay);
         if desired.tunnel.is_none() {
             self.tunnel(&desired, &mut problems).await;
         }
@@ -69,7 +69,7 @@ impl Worker {
     /// Reapplies the latest desired state after network devices appeared or disappeared, which
     /// happens several times while a container starts. The backends are unchanged, so this skips
     /// the conntrack dump, which would compete with the starting container for CPU time.
-    pub(super) async fn follow_devices(&mut self) {
+    pub(super) async fn on_devices_changed(&mut self) {
         if let Some(desired) = self.desired.take() {
             drop(self.apply(desired).await);
             self.copy_engine_rules().await;
@@ -83,7 +83,9 @@ impl Worker {
             return;
         };
         let before = change.before.as_ref();
-        self.leftovers.end(before, desired, change.outcome).await;
+        self.conntrack_cleanup
+            .end(before, desired, change.outcome)
+            .await;
         // Dropping a large state is slow, so do it in the background.
         drop(tokio::task::spawn_blocking(|| drop(change.before)));
         self.copy_engine_rules().await;
@@ -145,7 +147,7 @@ impl Worker {
             .iter()
             .map(|network| network.port)
             .collect();
-        publish_only(&mut balance, |binding| {
+        retain_published(&mut balance, |binding| {
             let reserved = binding.protocol == Protocol::Udp && reserved.contains(&binding.port);
             if reserved {
                 problems.push(Problem::Reserved { binding });
@@ -154,10 +156,10 @@ impl Worker {
         });
         let holds = balance.holds(ready);
         match self.services.hold(&holds).await {
-            Ok((held, unheld)) => {
-                self.unheld = unheld.iter().map(ToString::to_string).collect();
-                problems.extend(unheld.into_iter().map(Problem::from));
-                publish_only(&mut balance, |binding| held.contains(&binding));
+            Ok((held, unbound_ports)) => {
+                self.unbound_ports = unbound_ports.iter().map(ToString::to_string).collect();
+                problems.extend(unbound_ports.into_iter().map(Problem::from));
+                retain_published(&mut balance, |binding| held.contains(&binding));
             }
             // Assume that the previously published ports are still held.
             Err(error) => problems.push(error.into()),
@@ -210,14 +212,14 @@ impl Worker {
 
     async fn tunnel(&mut self, desired: &DesiredState, problems: &mut Vec<Problem>) {
         let desired = desired.tunnel.as_ref();
-        if let Err(error) = self.carrier.put(desired, &mut self.services).await {
+        if let Err(error) = self.tunnel_backend.put(desired, &mut self.services).await {
             problems.push(error.into());
         }
     }
 
     async fn name(&mut self, desired: &DesiredState, problems: &mut Vec<Problem>) {
         match self.services.name(&desired.dns).await {
-            Ok(unheard) => problems.extend(unheard.into_iter().map(Problem::from)),
+            Ok(dns_problems) => problems.extend(dns_problems.into_iter().map(Problem::from)),
             Err(error) => problems.push(error.into()),
         }
     }
@@ -225,7 +227,7 @@ impl Worker {
 
 /// Removes the published ports for which `kept` returns false. Clones `balance` only if a port is
 /// removed.
-fn publish_only(
+fn retain_published(
     balance: &mut Cow<'_, DesiredBalancing>,
     mut kept: impl FnMut(PortBinding) -> bool,
 ) {
@@ -240,7 +242,7 @@ fn publish_only(
 }
 
 /// Returns `desired` without the networks whose bridge does not exist yet.
-pub(super) fn in_place<'a>(
+pub(super) fn with_existing_bridges<'a>(
     desired: &'a DesiredOverlay,
     plan: Option<&Plan>,
 ) -> Cow<'a, DesiredOverlay> {

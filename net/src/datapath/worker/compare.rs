@@ -1,7 +1,7 @@
 //! Drift detection: compares the kernel with the latest desired state.
 
 use super::Worker;
-use super::apply::in_place;
+use super::apply::with_existing_bridges;
 use crate::datapath::stats::backends;
 use crate::datapath::{Comparison, Drift, Part, Stats};
 use crate::in_words;
@@ -12,8 +12,8 @@ impl Worker {
     /// Compares the host with the latest desired state.
     pub(super) async fn compare(&mut self) -> Comparison {
         let mut comparison = Comparison {
-            mended: self.memory.latest(),
-            carried: self.carrier.carried(),
+            mended: self.repair_history.latest(),
+            carried: self.tunnel_backend.carried(),
             ..Comparison::default()
         };
         let plan = self.compare_overlay(&mut comparison).await;
@@ -24,7 +24,7 @@ impl Worker {
             found, problems, ..
         } = &mut comparison;
         found.extend(drifts(Part::Rules, self.tables.compare().await));
-        let ready = in_place(&desired.overlay, plan.as_ref());
+        let ready = with_existing_bridges(&desired.overlay, plan.as_ref());
         match self.firewall.compare(&ready).await {
             Ok(firewall) => found.extend(drifts(Part::Firewall, firewall)),
             Err(error) => problems.push(in_words(&error)),
@@ -32,9 +32,10 @@ impl Worker {
         let obstructions = self.firewall.obstructions().iter();
         let obstructions = obstructions.map(ToString::to_string);
         found.extend(drifts(Part::HostFirewall, obstructions));
-        let unheld = self.unheld.iter();
-        let unheld = unheld.map(|problem| format!("publish the port once it is free: {problem}"));
-        found.extend(drifts(Part::Port, unheld));
+        let unbound_ports = self.unbound_ports.iter();
+        let unbound_ports =
+            unbound_ports.map(|problem| format!("publish the port once it is free: {problem}"));
+        found.extend(drifts(Part::Port, unbound_ports));
         if !self.services.is_responsive().await {
             let what = "start the data plane process (DNS and published ports)";
             found.push(Drift::new(Part::DataPlane, what));
@@ -60,7 +61,7 @@ impl Worker {
             let what = format!("create the device {}", tunnel::DEVICE);
             comparison.found.push(Drift::new(Part::Tunnel, what));
         } else {
-            match self.carrier.compare().await {
+            match self.tunnel_backend.compare().await {
                 Ok(steps) => comparison.found.extend(drifts(Part::Tunnel, steps)),
                 Err(problem) => comparison.problems.push(problem),
             }
@@ -74,35 +75,35 @@ impl Worker {
         Stats {
             backends: self.desired.as_ref().map_or(0, backends),
             changes: self.changes,
-            mended: self.memory.counts(),
+            mended: self.repair_history.counts(),
             answered: plane.answered,
-            tunnel: self.carrier.traffic().await.or(plane.tunnel),
+            tunnel: self.tunnel_backend.traffic().await.or(plane.tunnel),
             policy_drops: self.tables.policy_drops().await,
         }
     }
 
     /// Records drift of the overlays.
-    pub(super) async fn note_overlay(&mut self) {
+    pub(super) async fn record_overlay_drift(&mut self) {
         let mut comparison = Comparison::default();
         self.compare_overlay(&mut comparison).await;
-        if self.whole {
-            self.memory.add(comparison.found);
+        if self.is_overlay_complete {
+            self.repair_history.add(comparison.found);
         }
     }
 
     /// Records all drift, ignoring parts that were never applied successfully. Returns whether
     /// swarmr's nftables tables were damaged.
-    pub(super) async fn note(&mut self) -> bool {
+    pub(super) async fn record_drift(&mut self) -> bool {
         let known = self.firewall.is_known();
         let mut found = self.compare().await.found;
         found.retain(|drift| match drift.part {
-            Part::Overlay | Part::Tunnel => self.whole,
+            Part::Overlay | Part::Tunnel => self.is_overlay_complete,
             Part::Firewall => known,
             Part::HostFirewall | Part::Port => false,
             _ => true,
         });
         let are_rules_damaged = found.iter().any(|drift| drift.part == Part::Rules);
-        self.memory.add(found);
+        self.repair_history.add(found);
         are_rules_damaged
     }
 }

@@ -67,8 +67,8 @@ pub(super) struct Worker {
     firewall_generation: Option<u32>,
     /// The data plane, which serves DNS and binds published ports.
     services: Services,
-    carrier: TunnelBackend,
-    leftovers: ConntrackCleanup,
+    tunnel_backend: TunnelBackend,
+    conntrack_cleanup: ConntrackCleanup,
     /// The latest desired state. The worker changes nothing on the host until it has one.
     desired: Option<DesiredState>,
     /// Whether any desired state has been applied. `desired` cannot show this, because it is `None`
@@ -78,13 +78,13 @@ pub(super) struct Worker {
     balanced_udp: BTreeSet<u16>,
     /// One message for each published port that could not be bound, and so is not published on this
     /// host.
-    unheld: Vec<String>,
+    unbound_ports: Vec<String>,
     /// Descriptions of the problems of the last apply.
     problems: watch::Sender<Vec<String>>,
     /// Whether the last apply of the overlays succeeded completely.
-    whole: bool,
+    is_overlay_complete: bool,
     /// The history of repaired drift.
-    memory: RepairHistory,
+    repair_history: RepairHistory,
     /// Number of desired states applied.
     changes: u64,
     /// Scaled-to-zero services that have a waiting connection.
@@ -108,15 +108,15 @@ impl Worker {
             foreign_generation: None,
             firewall_generation: None,
             services,
-            carrier: TunnelBackend::default(),
-            leftovers: ConntrackCleanup::default(),
+            tunnel_backend: TunnelBackend::default(),
+            conntrack_cleanup: ConntrackCleanup::default(),
             desired: None,
             has_applied: false,
             balanced_udp: BTreeSet::new(),
-            unheld: Vec::new(),
+            unbound_ports: Vec::new(),
             problems,
-            whole: false,
-            memory: RepairHistory::default(),
+            is_overlay_complete: false,
+            repair_history: RepairHistory::default(),
             changes: 0,
             called,
             is_any_asleep: false,
@@ -134,7 +134,7 @@ impl Worker {
         loop {
             // Stop polling for scale-to-zero connections while the tables are listed, because each
             // poll would cancel the listing.
-            let looks =
+            let needs_listing =
                 self.tables.is_unseen() && Instant::now() + ACTIVATION_POLL_INTERVAL >= quiet;
             tokio::select! {
                 // Requests take priority over background work.
@@ -181,9 +181,9 @@ impl Worker {
                 () = self.events.changed() => {
                     tokio::time::sleep(EVENTS_SETTLE).await;
                     self.events.settle();
-                    self.carrier.doubt(&mut self.services);
-                    self.note_overlay().await;
-                    self.follow_devices().await;
+                    self.tunnel_backend.doubt(&mut self.services);
+                    self.record_overlay_drift().await;
+                    self.on_devices_changed().await;
                 }
                 _ = compare.tick() => {
                     self.reconcile().await;
@@ -200,11 +200,11 @@ impl Worker {
                     tokio::time::sleep(RESTART_PAUSE).await;
                     self.reconcile().await;
                 }
-                _ = listen.tick(), if self.is_any_asleep && !looks => {
+                _ = listen.tick(), if self.is_any_asleep && !needs_listing => {
                     self.listen().await;
                     continue;
                 }
-                () = self.leftovers.due() => self.leftovers.end_unanswered().await,
+                () = self.conntrack_cleanup.due() => self.conntrack_cleanup.delete_unanswered().await,
                 () = look(&mut self.tables, quiet), if self.tables.is_unseen() => {}
             }
             quiet = Instant::now() + IDLE_BEFORE_LISTING;
@@ -222,26 +222,26 @@ impl Worker {
 
     fn on_activation(&self, called: BTreeSet<Ipv4Addr>) {
         self.called.send_if_modified(|known| {
-            let news = *known != called;
-            if news {
+            let has_changed = *known != called;
+            if has_changed {
                 *known = called;
             }
-            news
+            has_changed
         });
     }
 
     /// Checks everything for drift and repairs it.
     async fn reconcile(&mut self) -> Vec<Problem> {
         self.foreign_generation = self.tables.foreign_generation().await;
-        let were_rules_damaged = self.note().await;
-        self.carrier.doubt(&mut self.services);
+        let were_rules_damaged = self.record_drift().await;
+        self.tunnel_backend.doubt(&mut self.services);
         let repaired = self.tables.repair().await;
         if were_rules_damaged {
             self.forget_unredirected_lookups().await;
         }
         let restored = self.restore_engine_rules().await;
         let there = self.services.reconcile().await;
-        let mut problems = self.again().await;
+        let mut problems = self.reapply().await;
         problems.extend(repaired.err().map(Problem::from));
         problems.extend(restored.err().map(Problem::from));
         problems.extend(there.err().map(Problem::from));
@@ -256,7 +256,7 @@ impl Worker {
     }
 
     /// Reapplies the latest desired state.
-    async fn again(&mut self) -> Vec<Problem> {
+    async fn reapply(&mut self) -> Vec<Problem> {
         match self.desired.take() {
             Some(desired) => self.change(desired).await,
             None => Vec::new(),

@@ -24,7 +24,8 @@ impl Worker {
             // swarmr's own rules go between the engine's, which may just have been
             // restored without them. Check them again.
             self.firewall.doubt();
-            self.memory.add(drifts(Part::Firewall, restored).collect());
+            self.repair_history
+                .add(drifts(Part::Firewall, restored).collect());
         }
         result
     }

@@ -13,10 +13,10 @@ use std::path::PathBuf;
 use thiserror::Error;
 use tokio::net::UnixStream;
 
-use super::client::{exchange, yield_all};
+use super::client::{exchange, remove_all_tunnels};
 use super::desired::DesiredPlane;
 use super::message::{GENERATION, PlaneRequest, PlaneResponse, PlaneStats};
-use super::server::{others_in, socket_in};
+use super::server::{other_generation_sockets, socket_in};
 use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{ListenProblem, Table};
 use crate::fence::DesiredFence;
@@ -60,7 +60,7 @@ pub struct Remote {
     desired_state: DesiredPlane,
     /// Control sockets of data plane processes of other generations. Those processes keep serving
     /// until this daemon has configured the current one.
-    former: Vec<PathBuf>,
+    previous_sockets: Vec<PathBuf>,
     /// Whether the daemon has sent the published ports to the process. It does so just before it
     /// writes its nftables rules.
     has_sent_ports: bool,
@@ -78,7 +78,7 @@ impl Remote {
             upstreams,
             stream: None,
             desired_state: DesiredPlane::default(),
-            former: Vec::new(),
+            previous_sockets: Vec::new(),
             has_sent_ports: false,
             named: false,
             tunneled: false,
@@ -165,7 +165,7 @@ impl Remote {
         if self.stream.is_some() && self.tunneled {
             return Ok(());
         }
-        yield_all(&self.former).await;
+        remove_all_tunnels(&self.previous_sockets).await;
         match self.ask(PlaneRequest::Tunnel(desired)).await? {
             PlaneResponse::Tunneled { problem: None } => {
                 self.tunneled = true;
@@ -230,10 +230,10 @@ impl Remote {
         self.desired_state.tunnel = Some(None);
         self.tunneled = false;
         let folder = &self.launch.folder;
-        let mut sockets = others_in(folder, GENERATION);
+        let mut sockets = other_generation_sockets(folder, GENERATION);
         sockets.push(socket_in(folder, GENERATION));
         sockets.retain(|socket| socket.exists());
-        yield_all(&sockets).await;
+        remove_all_tunnels(&sockets).await;
     }
 
     pub(super) fn invalidate_tunnel(&mut self) {
@@ -263,7 +263,7 @@ impl Remote {
             Err(error) => {
                 // A late response would be mistaken for the next one.
                 if error.kind() == io::ErrorKind::TimedOut {
-                    self.give_up();
+                    self.kill_unresponsive();
                 }
                 false
             }

@@ -10,10 +10,10 @@ use tokio::net::UnixStream;
 use tokio::process::Command;
 
 use super::{Launch, Remote, RemoteError, orphans};
-use crate::dataplane::client::{exchange, greet, send_one, yield_all};
+use crate::dataplane::client::{connect_and_handshake, exchange, remove_all_tunnels, send_one};
 use crate::dataplane::message::{GENERATION, PlaneRequest, PlaneResponse};
 use crate::dataplane::port_53;
-use crate::dataplane::server::{others_in, socket_in};
+use crate::dataplane::server::{other_generation_sockets, socket_in};
 
 impl Remote {
     /// Sends a request. If the process has died, restarts it and retries once.
@@ -23,7 +23,7 @@ impl Remote {
                 Ok(answer) => return accept(answer),
                 Err(error) => {
                     tracing::warn!(%error, "lost the connection to the data plane process");
-                    self.give_up();
+                    self.kill_unresponsive();
                 }
             }
         }
@@ -33,7 +33,7 @@ impl Remote {
         match answer {
             Ok(answer) => accept(answer),
             Err(error) => {
-                self.give_up();
+                self.kill_unresponsive();
                 Err(RemoteError::Silent(error))
             }
         }
@@ -42,13 +42,13 @@ impl Remote {
     /// Connects to the process, starting it if necessary, and sends it the whole desired state.
     async fn open(&mut self) -> Result<UnixStream, RemoteError> {
         let path = socket_in(&self.launch.folder, GENERATION);
-        let mut stream = match greet(&path).await {
+        let mut stream = match connect_and_handshake(&path).await {
             Ok(stream) => stream,
             Err(_) => self.start(&path).await?,
         };
-        self.former = others_in(&self.launch.folder, GENERATION);
+        self.previous_sockets = other_generation_sockets(&self.launch.folder, GENERATION);
         if self.desired_state.tunnel.is_some() {
-            yield_all(&self.former).await;
+            remove_all_tunnels(&self.previous_sockets).await;
         }
         for ask in self.desired_state.requests(&self.upstreams) {
             let response = exchange(&mut stream, &ask).await;
@@ -67,14 +67,14 @@ impl Remote {
         };
         let child = subprocess::spawn(Command::new(&launch.program).args(&launch.arguments));
         let mut child = child.map_err(problem)?;
-        subprocess::wait_until_ready(&mut child, || greet(path))
+        subprocess::wait_until_ready(&mut child, || connect_and_handshake(path))
             .await
             .map_err(problem)
     }
 
     /// Kills an unresponsive data plane process, because it still holds sockets and devices that
     /// its replacement needs.
-    pub(super) fn give_up(&mut self) {
+    pub(super) fn kill_unresponsive(&mut self) {
         self.named = false;
         self.tunneled = false;
         let Some(stream) = self.stream.take() else {
@@ -102,10 +102,10 @@ impl Remote {
         else {
             return;
         };
-        if self.desired_state.has_names() && port_53::is_bound_by_any(&self.former) {
+        if self.desired_state.has_names() && port_53::is_bound_by_any(&self.previous_sockets) {
             port_53::flush_flows(table).await;
         }
-        for previous in std::mem::take(&mut self.former) {
+        for previous in std::mem::take(&mut self.previous_sockets) {
             send_one(&previous, &PlaneRequest::Retire).await;
         }
     }
@@ -114,7 +114,7 @@ impl Remote {
     /// ports, DNS and the tunnel, because the process may still serve one of them for a previous
     /// daemon.
     pub(super) async fn stop_if_idle(&mut self) -> Result<(), RemoteError> {
-        if !self.desired_state.is_nothing() {
+        if !self.desired_state.has_nothing_to_serve() {
             return Ok(());
         }
         self.named = false;
@@ -123,7 +123,7 @@ impl Remote {
             Some(stream) => Ok(stream),
             // This daemon has no connection, but a process started by a previous daemon may be
             // running.
-            None => greet(&socket_in(&self.launch.folder, GENERATION)).await,
+            None => connect_and_handshake(&socket_in(&self.launch.folder, GENERATION)).await,
         };
         match stream {
             Ok(mut stream) => {

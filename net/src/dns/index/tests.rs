@@ -87,7 +87,7 @@ fn names_are_found_in_any_case_and_with_a_final_dot() {
 }
 
 #[test]
-fn a_name_has_addresses_of_both_kinds() {
+fn name_resolves_to_ipv4_and_ipv6() {
     assert_eq!(ask(HERE, GATE_A, "web", Kind::V6), "V6([fd00::b])");
     assert_eq!(ask(HERE, GATE_A, "tasks.web", Kind::V6), "Empty");
 }
@@ -128,14 +128,14 @@ fn a_known_name_without_addresses_is_empty() {
 }
 
 #[test]
-fn outside_names_are_passed_on_unless_all_networks_are_internal() {
+fn external_names_are_forwarded_unless_all_networks_are_internal() {
     assert_eq!(address(HERE, GATE_A, "example.com"), "Forward");
     assert_eq!(address(BOTH, GATE_B, "example.com"), "Forward");
     assert_eq!(address(CLOSED, GATE_B, "example.com"), "NotFound");
 }
 
 #[test]
-fn addresses_have_names_and_unknown_ones_of_ours_are_not_passed_on() {
+fn reverse_lookups_in_overlay_subnets_are_not_forwarded() {
     let ask = |name: &str| ask(HERE, GATE_A, name, Kind::Pointer);
     let zeros = "0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0";
     let v6 = |last: &str, first: &str| ask(&format!("{last}.{zeros}.{first}.ip6.arpa."));

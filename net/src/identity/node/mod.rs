@@ -146,11 +146,11 @@ impl NodeIdentity {
 
     fn renew_at_fraction(&self, fraction: f64) -> SystemTime {
         let signed = self.signed_at().min(self.not_after);
-        let life = self
+        let lifetime = self
             .not_after
             .duration_since(signed)
             .unwrap_or(Duration::ZERO);
-        signed + life.mul_f64(0.5 + 0.3 * fraction)
+        signed + lifetime.mul_f64(0.5 + 0.3 * fraction)
     }
 
     pub(crate) fn subject(&self) -> &PeerIdentity {
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_or_root_of_another_is_refused() {
+    fn mismatched_key_or_root_is_rejected() {
         let now = SystemTime::now();
         let ca = Ca::create("c1", now).unwrap();
         let other = Ca::create("c1", now).unwrap();

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_key_hides_no_more_than_the_key() {
+    fn only_the_key_is_encrypted() {
         let directory = tempfile::tempdir().unwrap();
         let ca = Ca::create("c1", SystemTime::now()).unwrap();
         let saved = identity(&ca, SystemTime::now());
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_survives_its_directory_and_the_key_is_private() {
+    fn saved_identity_round_trips_and_the_key_file_is_private() {
         let directory = tempfile::tempdir().unwrap();
         assert!(load(directory.path()).unwrap().is_none());
         let ca = Ca::create("c1", SystemTime::now()).unwrap();

@@ -127,7 +127,7 @@ pub fn diff(desired: &DesiredOverlay, observed: &ObservedOverlay) -> Plan {
         desired_bridges.insert(&network.bridge);
         desired_tunnels.insert(tunnel_name(network.vni));
         match observed.bridges.get(&network.bridge) {
-            Some(bridge) if is_made(network, bridge) => {
+            Some(bridge) if is_bridge_ready(network, bridge) => {
                 diff_bridge(network, bridge, &mut plan);
                 diff_tunnel(network, observed, &mut plan);
             }
@@ -150,7 +150,7 @@ pub fn diff(desired: &DesiredOverlay, observed: &ObservedOverlay) -> Plan {
 /// Returns whether the engine has finished creating the bridge, which it does by adding the gateway
 /// address. swarmr must wait for that, because the engine fails if another process configures the
 /// bridge's address first.
-pub(super) fn is_made(desired: &DesiredNetwork, observed: &ObservedBridge) -> bool {
+pub(super) fn is_bridge_ready(desired: &DesiredNetwork, observed: &ObservedBridge) -> bool {
     let gateway = (desired.gateway.into(), desired.subnet.prefix());
     let twin = desired.twin(desired.gateway).zip(desired.subnet6);
     let twin = twin.map(|(address, subnet)| (address.into(), subnet.prefix()));
@@ -169,7 +169,7 @@ fn diff_bridge(desired: &DesiredNetwork, observed: &ObservedBridge, plan: &mut P
         });
     }
     let addresses = desired.vips.iter().flat_map(|vip| desired.both(*vip));
-    let addresses: BTreeSet<_> = addresses.map(|it| (it, whole(it))).collect();
+    let addresses: BTreeSet<_> = addresses.map(|it| (it, host_prefix_len(it))).collect();
     for &(address, prefix) in addresses.difference(&observed.addresses) {
         plan.grow.push(Step::AddAddress {
             bridge: bridge(),
@@ -180,7 +180,7 @@ fn diff_bridge(desired: &DesiredNetwork, observed: &ObservedBridge, plan: &mut P
     // Remove only single-host addresses (/32 and /128), which are swarmr's VIPs. Addresses with a
     // shorter prefix belong to the engine.
     for &(address, prefix) in observed.addresses.difference(&addresses) {
-        if prefix == whole(address) {
+        if prefix == host_prefix_len(address) {
             plan.shrink.push(Step::DeleteAddress {
                 bridge: bridge(),
                 address,
@@ -196,7 +196,7 @@ fn diff_bridge(desired: &DesiredNetwork, observed: &ObservedBridge, plan: &mut P
         });
     }
     let neighbours: BTreeMap<_, _> = desired
-        .stations()
+        .remote_endpoints()
         .flat_map(|it| desired.both(it.ip).map(move |ip| (ip, it.mac)))
         .collect();
     for (&ip, &mac) in &neighbours {
@@ -235,7 +235,7 @@ fn diff_tunnel(desired: &DesiredNetwork, observed: &ObservedOverlay, plan: &mut 
         entries: BTreeSet::new(),
     };
     let existing = observed.tunnels.get(&name);
-    let kept = existing.filter(|it| is_like(it, &fresh));
+    let kept = existing.filter(|it| has_same_settings(it, &fresh));
     if kept.is_none() {
         if existing.is_some() {
             plan.grow.push(Step::DeleteTunnel { name: name.clone() });
@@ -250,7 +250,7 @@ fn diff_tunnel(desired: &DesiredNetwork, observed: &ObservedOverlay, plan: &mut 
 }
 
 /// Returns whether the device's settings match, ignoring its entries.
-fn is_like(observed: &ObservedTunnel, fresh: &ObservedTunnel) -> bool {
+fn has_same_settings(observed: &ObservedTunnel, fresh: &ObservedTunnel) -> bool {
     let bare = ObservedTunnel {
         floods: BTreeSet::new(),
         forwards: BTreeMap::new(),
@@ -275,7 +275,10 @@ fn diff_entries(desired: &DesiredNetwork, name: &str, observed: &ObservedTunnel,
             vtep,
         });
     }
-    let forwards: BTreeMap<_, _> = desired.stations().map(|it| (it.mac, it.vtep)).collect();
+    let forwards: BTreeMap<_, _> = desired
+        .remote_endpoints()
+        .map(|it| (it.mac, it.vtep))
+        .collect();
     for (&mac, &vtep) in &forwards {
         if observed.forwards.get(&mac) != Some(&vtep) {
             plan.grow.push(Step::SetForward {
@@ -311,7 +314,7 @@ fn diff_entries(desired: &DesiredNetwork, name: &str, observed: &ObservedTunnel,
 }
 
 /// Returns the prefix length of a single address.
-const fn whole(address: IpAddr) -> u8 {
+const fn host_prefix_len(address: IpAddr) -> u8 {
     match address {
         IpAddr::V4(_) => 32,
         IpAddr::V6(_) => 128,
@@ -320,7 +323,7 @@ const fn whole(address: IpAddr) -> u8 {
 
 /// Removes swarmr's configuration from a bridge that it no longer uses.
 fn clear_bridge(name: &str, observed: &ObservedBridge, plan: &mut Plan) {
-    let ours = |(address, prefix): &&(IpAddr, u8)| *prefix == whole(*address);
+    let ours = |(address, prefix): &&(IpAddr, u8)| *prefix == host_prefix_len(*address);
     for &(address, prefix) in observed.addresses.iter().filter(ours) {
         plan.shrink.push(Step::DeleteAddress {
             bridge: name.to_owned(),

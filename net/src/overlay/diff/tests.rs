@@ -64,7 +64,7 @@ fn lines(steps: &[Step]) -> Vec<String> {
 }
 
 #[test]
-fn a_new_network_is_built_whole_in_the_growing_half() {
+fn new_network_is_built_in_the_grow_phase() {
     let desired = DesiredOverlay {
         networks: vec![network()],
     };
@@ -91,7 +91,7 @@ fn a_new_network_is_built_whole_in_the_growing_half() {
 }
 
 #[test]
-fn a_network_with_ipv6_has_every_address_twice_and_every_station_once() {
+fn dual_stack_network_has_neighbours_per_family_and_one_fdb_entry() {
     let mut both = network();
     both.subnet6 = Some("fd00:1::/64".parse().unwrap());
     let desired = DesiredOverlay {
@@ -118,13 +118,13 @@ fn a_network_with_ipv6_has_every_address_twice_and_every_station_once() {
 }
 
 #[test]
-fn nothing_is_done_where_nothing_changed() {
+fn unchanged_state_yields_an_empty_plan() {
     let (desired, observed) = settled();
     assert!(diff(&desired, &observed).is_empty());
 }
 
 #[test]
-fn a_network_without_its_bridge_is_left_out_and_named() {
+fn network_without_a_bridge_is_skipped_and_reported() {
     let desired = DesiredOverlay {
         networks: vec![network()],
     };
@@ -158,7 +158,7 @@ fn a_moved_container_is_forwarded_to_its_new_host_in_one_step() {
 }
 
 #[test]
-fn a_container_that_is_gone_is_forgotten_in_the_shrinking_half() {
+fn removed_container_is_deleted_in_the_shrink_phase() {
     let (mut desired, observed) = settled();
     desired.networks[0].remotes.clear();
     let plan = diff(&desired, &observed);
@@ -255,7 +255,7 @@ fn some_desired() -> impl Strategy<Value = DesiredOverlay> {
 
 proptest! {
     #[test]
-    fn any_plan_leads_to_its_want_and_then_rests(
+    fn any_plan_converges_and_is_idempotent(
         first in some_desired(),
         second in some_desired(),
         absent in prop::option::of(1_u8..4),

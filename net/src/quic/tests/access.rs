@@ -19,7 +19,7 @@ async fn a_node_reaches_the_node_that_it_names() {
 }
 
 #[tokio::test]
-async fn the_server_learns_who_calls() {
+async fn server_sees_the_client_identity() {
     let cluster = Cluster::new("c1");
     let server = cluster.endpoint("m1", Role::Manager);
     let who = |peer: Arc<Peer>, _request| async move {
@@ -43,7 +43,7 @@ async fn the_server_learns_who_calls() {
 }
 
 #[tokio::test]
-async fn another_node_than_the_named_one_is_refused() {
+async fn unexpected_node_id_is_rejected() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);
@@ -170,7 +170,7 @@ async fn a_certificate_of_the_same_cluster_id_but_another_root_is_refused() {
 }
 
 #[tokio::test]
-async fn any_manager_will_do_but_no_worker() {
+async fn dialing_any_manager_rejects_workers() {
     let cluster = Cluster::new("c1");
     let manager = cluster.serving_manager("m1");
     let worker = cluster.endpoint("w1", Role::Worker);
@@ -192,7 +192,7 @@ async fn any_manager_will_do_but_no_worker() {
 }
 
 #[tokio::test]
-async fn a_protocol_that_the_peer_does_not_speak_is_named() {
+async fn unsupported_protocol_is_reported() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);

@@ -61,8 +61,8 @@ async fn a_name_is_resolved_and_a_bad_one_explained() {
 async fn absent_peer_is_reported_within_the_deadline() {
     let cluster = Cluster::new("c1");
     let client = cluster.endpoint("w1", Role::Worker);
-    let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
-    let target = nobody.local_addr().unwrap();
+    let silent_socket = std::net::UdpSocket::bind(loopback()).unwrap();
+    let target = silent_socket.local_addr().unwrap();
     let dialling = client.connect(target, "m1", ECHO, Duration::from_millis(50));
     let error = WAIT.within("the deadline", dialling).await.unwrap_err();
     assert!(

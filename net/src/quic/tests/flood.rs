@@ -71,7 +71,7 @@ async fn half_open_handshakes_are_bounded_and_do_not_keep_a_node_out() {
 }
 
 #[tokio::test]
-async fn packets_that_are_no_quic_are_ignored() {
+async fn non_quic_packets_are_ignored() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);

@@ -105,7 +105,7 @@ async fn a_stream_that_ends_within_a_frame_is_torn() {
 }
 
 #[tokio::test]
-async fn dropping_a_send_or_a_receive_loses_and_tears_nothing() {
+async fn send_and_receive_are_cancel_safe() {
     let (_server, _client, connection) = sessions(MAX).await;
     let (mut sender, mut receiver) = connection.open_framed(MAX).await.unwrap().split();
     let sending = async move {

@@ -91,7 +91,7 @@ async fn a_manager_under_another_root_than_the_tokens_is_refused() {
 }
 
 #[tokio::test]
-async fn showing_the_right_root_without_being_under_it_is_not_enough() {
+async fn presenting_the_pinned_root_without_chaining_to_it_is_rejected() {
     let real = Cluster::new("c1");
     let fake = Cluster::new("c1");
     let impostor = fake.identity("m1", Role::Manager);
@@ -109,7 +109,7 @@ async fn showing_the_right_root_without_being_under_it_is_not_enough() {
 }
 
 #[tokio::test]
-async fn a_worker_cannot_pass_for_a_manager_to_one_who_joins() {
+async fn worker_cannot_impersonate_a_manager_during_join() {
     let cluster = Cluster::new("c1");
     let worker = cluster.endpoint("w1", Role::Worker);
     worker.serve(echo_routes()).unwrap();
@@ -125,15 +125,15 @@ async fn a_worker_cannot_pass_for_a_manager_to_one_who_joins() {
 async fn endpoint_without_identity_neither_dials_members_nor_accepts() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let nobody = Endpoint::bind_anonymous(loopback()).unwrap();
-    nobody.serve(echo_routes()).unwrap();
-    let error = nobody
+    let anonymous = Endpoint::bind_anonymous(loopback()).unwrap();
+    anonymous.serve(echo_routes()).unwrap();
+    let error = anonymous
         .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert_eq!(error, DialError::NoIdentity);
     let error = server
-        .connect(address(&nobody), "x", ECHO, WAIT_LIMIT)
+        .connect(address(&anonymous), "x", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
     assert!(

@@ -4,7 +4,7 @@ use super::*;
 use crate::identity::PeerIdentity;
 
 #[tokio::test]
-async fn a_renewed_certificate_is_shown_next_while_old_connections_live_on() {
+async fn renewed_certificate_applies_to_new_connections_only() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);

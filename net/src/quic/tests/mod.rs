@@ -9,7 +9,6 @@ mod live;
 mod pool;
 mod rpc;
 
-use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -108,12 +108,12 @@ async fn refusals_reach_every_caller() {
 async fn a_dead_node_costs_each_caller_its_own_deadline() {
     let cluster = Cluster::new("c1");
     let client = cluster.endpoint("w1", Role::Worker);
-    let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
+    let silent_socket = std::net::UdpSocket::bind(loopback()).unwrap();
     let pool = pool(&client);
-    pool.set_address("m1", nobody.local_addr().unwrap());
+    pool.set_address("m1", silent_socket.local_addr().unwrap());
     let deadline = Duration::from_millis(50);
-    let asking = pool.call("m1", ECHO, Bytes::new(), deadline, MAX);
-    let error = WAIT.within("the deadline", asking).await.unwrap_err();
+    let pending_call = pool.call("m1", ECHO, Bytes::new(), deadline, MAX);
+    let error = WAIT.within("the deadline", pending_call).await.unwrap_err();
     assert!(
         matches!(
             error,
@@ -125,20 +125,20 @@ async fn a_dead_node_costs_each_caller_its_own_deadline() {
 }
 
 #[tokio::test]
-async fn a_pool_finds_a_peer_that_was_killed_and_came_back_on_the_same_port() {
-    comes_back(Killable::start).await;
+async fn pool_reconnects_to_a_peer_restarted_on_the_same_port() {
+    assert_reconnects_after_restart(Killable::start).await;
 }
 
 #[tokio::test]
-async fn a_peer_that_was_killed_before_its_first_restart_is_found_as_soon() {
-    comes_back(Killable::join).await;
+async fn pool_reconnects_after_the_first_restart_of_a_joined_peer() {
+    assert_reconnects_after_restart(Killable::join).await;
 }
 
-async fn comes_back(start: fn(NodeIdentity, Limits) -> Killable) {
+async fn assert_reconnects_after_restart(start: fn(NodeIdentity, Limits) -> Killable) {
     let cluster = Cluster::new("c1");
     let identity = cluster.identity("m1", Role::Manager);
-    let first = start(identity.clone(), patient_limits());
-    let client = endpoint_with(cluster.identity("w1", Role::Worker), patient_limits());
+    let first = start(identity.clone(), long_idle_limits());
+    let client = endpoint_with(cluster.identity("w1", Role::Worker), long_idle_limits());
     let pool = pool(&client);
     pool.set_address("m1", first.address);
     let old = pool.get("m1", ECHO, WAIT_LIMIT).await.unwrap();
@@ -171,7 +171,7 @@ async fn comes_back(start: fn(NodeIdentity, Limits) -> Killable) {
 
 /// Returns limits with an idle timeout so long that only a reset can end a connection during a
 /// test.
-fn patient_limits() -> Limits {
+fn long_idle_limits() -> Limits {
     Limits {
         idle_timeout: Duration::from_secs(300),
         keep_alive: Duration::from_millis(50),
@@ -184,7 +184,7 @@ async fn rebind(identity: NodeIdentity, address: SocketAddr) -> Endpoint {
     let binding = async {
         loop {
             let credentials = Credentials::new(identity.clone()).unwrap();
-            match Endpoint::bind_with(address, credentials, patient_limits()) {
+            match Endpoint::bind_with(address, credentials, long_idle_limits()) {
                 Ok(endpoint) => return endpoint,
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
             }

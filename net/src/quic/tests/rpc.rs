@@ -32,8 +32,8 @@ async fn a_short_call_takes_about_one_packet() {
     let (_server, _client, connection) = pair(echo_routes()).await;
     let before = connection.sent().packets;
     for _ in 0..CALLS {
-        let asking = call(&connection, Bytes::from_static(b"?"), WAIT_LIMIT, 100);
-        asking.await.unwrap();
+        let pending_call = call(&connection, Bytes::from_static(b"?"), WAIT_LIMIT, 100);
+        pending_call.await.unwrap();
         // Yield, so that any trailing frames of a call get their own packet instead of riding with
         // the next call.
         tokio::task::yield_now().await;
@@ -49,8 +49,8 @@ async fn call_to_an_unresponsive_peer_ends_at_the_deadline() {
     });
     let (_server, _client, connection) = pair(silent).await;
     let deadline = Duration::from_millis(50);
-    let asking = call(&connection, Bytes::from_static(b"?"), deadline, 100);
-    let error = WAIT.within("the deadline", asking).await.unwrap_err();
+    let pending_call = call(&connection, Bytes::from_static(b"?"), deadline, 100);
+    let error = WAIT.within("the deadline", pending_call).await.unwrap_err();
     assert_eq!(error, CallError::Timeout { within: deadline });
     assert!(!error.was_not_carried_out());
     assert!(connection.lost().is_none());
@@ -67,8 +67,8 @@ async fn a_peer_that_was_killed_costs_the_caller_its_deadline_and_no_more() {
         .unwrap();
     server.kill();
     let deadline = Duration::from_millis(50);
-    let asking = call(&connection, Bytes::from_static(b"?"), deadline, 100);
-    let error = WAIT.within("the deadline", asking).await.unwrap_err();
+    let pending_call = call(&connection, Bytes::from_static(b"?"), deadline, 100);
+    let error = WAIT.within("the deadline", pending_call).await.unwrap_err();
     assert_eq!(error, CallError::Timeout { within: deadline });
 }
 
@@ -91,7 +91,7 @@ async fn messages_beyond_the_limits_are_refused_without_being_read() {
 }
 
 #[tokio::test]
-async fn a_request_that_breaks_off_is_never_taken_for_a_whole_one() {
+async fn truncated_request_never_reaches_the_handler() {
     let called = Arc::new(AtomicBool::new(false));
     let seen = Arc::clone(&called);
     let router = Router::new().route(ECHO, Access::Node, move |connection| {

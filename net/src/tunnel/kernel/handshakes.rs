@@ -25,7 +25,7 @@ impl HandshakeCapture {
     }
 
     /// Waits until at least one handshake message has arrived.
-    pub(super) async fn heard(&self) -> io::Result<()> {
+    pub(super) async fn wait_for_handshake(&self) -> io::Result<()> {
         let mut buffer = [0; 256];
         self.0.recv(&mut buffer).await?;
         while self.0.try_recv(&mut buffer).is_ok() {}
@@ -70,10 +70,11 @@ mod tests {
         message[0] = 4;
         sender.send_to(&message, to).await.unwrap();
         port.recv(&mut [0; 148]).await.unwrap();
-        let silence = tokio::time::timeout(Duration::from_millis(20), handshakes.heard());
+        let silence =
+            tokio::time::timeout(Duration::from_millis(20), handshakes.wait_for_handshake());
         assert!(silence.await.is_err(), "data was reported as a handshake");
         message[0] = 1;
         sender.send_to(&message, to).await.unwrap();
-        handshakes.heard().await.unwrap();
+        handshakes.wait_for_handshake().await.unwrap();
     }
 }

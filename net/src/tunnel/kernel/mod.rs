@@ -40,7 +40,7 @@ pub struct KernelTunnel {
     desired: Option<DesiredTunnel>,
     /// Whether the device is believed to match `desired`.
     is_settled: bool,
-    follower: Option<AbortOnDropHandle<()>>,
+    handshake_watcher: Option<AbortOnDropHandle<()>>,
 }
 
 impl KernelTunnel {
@@ -51,7 +51,7 @@ impl KernelTunnel {
             wireguard: Arc::new(wireguard),
             desired: None,
             is_settled: false,
-            follower: None,
+            handshake_watcher: None,
         }))
     }
 
@@ -61,16 +61,16 @@ impl KernelTunnel {
             return Ok(());
         }
         self.is_settled = false;
-        self.follower = None;
-        let made = device::create_kernel_device().await;
-        made.map_err(|error| TunnelError::Device(std::io::Error::other(error)))?;
+        self.handshake_watcher = None;
+        let created = device::create_kernel_device().await;
+        created.map_err(|error| TunnelError::Device(std::io::Error::other(error)))?;
         device::set_up(desired).await.map_err(TunnelError::SetUp)?;
         let before = self.desired.replace(desired.clone());
-        let mended = reconcile_device(&self.wireguard, desired, before.as_ref()).await;
-        mended.map_err(|error| explain(error, desired.port))?;
+        let reconciled = reconcile_device(&self.wireguard, desired, before.as_ref()).await;
+        reconciled.map_err(|error| to_tunnel_error(error, desired.port))?;
         if desired.peers.iter().any(|peer| peer.keys.len() > 1) {
-            let followed = follow(Arc::clone(&self.wireguard), desired.clone());
-            self.follower = Some(AbortOnDropHandle::new(tokio::spawn(exit_on_panic(
+            let followed = watch_handshakes(Arc::clone(&self.wireguard), desired.clone());
+            self.handshake_watcher = Some(AbortOnDropHandle::new(tokio::spawn(exit_on_panic(
                 followed,
             ))));
         }
@@ -118,11 +118,14 @@ async fn reconcile_device(
 
 /// Watches handshakes, and routes a peer's address to its newer key as soon as the peer uses that
 /// key.
-async fn follow(wireguard: Arc<Wireguard>, desired: DesiredTunnel) {
+async fn watch_handshakes(wireguard: Arc<Wireguard>, desired: DesiredTunnel) {
     let followed = async {
         let handshakes = HandshakeCapture::open(desired.port).map_err(NetlinkError::Socket)?;
         loop {
-            handshakes.heard().await.map_err(NetlinkError::Socket)?;
+            handshakes
+                .wait_for_handshake()
+                .await
+                .map_err(NetlinkError::Socket)?;
             for pause in CHECK_DELAYS {
                 tokio::time::sleep(pause).await;
                 if reconcile_device(&wireguard, &desired, Some(&desired)).await? {
@@ -138,7 +141,7 @@ async fn follow(wireguard: Arc<Wireguard>, desired: DesiredTunnel) {
     }
 }
 
-fn explain(error: NetlinkError, port: u16) -> TunnelError {
+fn to_tunnel_error(error: NetlinkError, port: u16) -> TunnelError {
     match error {
         NetlinkError::Refused(Errno::EADDRINUSE) => TunnelError::Port {
             port,

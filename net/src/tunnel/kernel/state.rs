@@ -25,7 +25,7 @@ pub(super) struct PeerState {
     /// one key.
     pub(super) ranges: BTreeSet<(IpAddr, u8)>,
     /// Whether a handshake with this key has ever completed.
-    pub(super) has_met: bool,
+    pub(super) has_handshake: bool,
 }
 
 /// One change of the device.
@@ -46,7 +46,7 @@ pub(super) struct DesiredPeerKey {
     /// The allowed IP to route to this key. The kernel removes it from any other key that has it.
     pub(super) address: Option<Ipv4Addr>,
     /// Whether to start a handshake immediately instead of at the first packet.
-    pub(super) greet: bool,
+    pub(super) initiate_handshake: bool,
 }
 
 /// Returns the steps to reach `desired`, ordered to minimize the time for which a peer's address is
@@ -65,17 +65,18 @@ pub(super) fn diff(
     let mut seen = BTreeSet::new();
     let mut known = Vec::new();
     for peer in &desired.peers {
-        let has_met = |key: &PublicKey| state.peers.get(key).is_some_and(|it| it.has_met);
-        let used = in_use(&peer.keys, has_met);
+        let has_handshake =
+            |key: &PublicKey| state.peers.get(key).is_some_and(|it| it.has_handshake);
+        let used = in_use(&peer.keys, has_handshake);
         let moved = has_moved(peer, before);
         for key in peer.keys.iter().filter(|key| seen.insert(**key)) {
             let address = (Some(key) == used).then_some(peer.address);
-            let there = state.peers.get(key);
+            let observed = state.peers.get(key);
             known.extend(add_peer_key(
                 peer,
                 *key,
                 address,
-                there,
+                observed,
                 moved,
                 another.is_some(),
             ));
@@ -85,8 +86,8 @@ pub(super) fn diff(
     // key in a single step.
     known.sort_by_key(|it| it.address.is_none());
     steps.extend(known.into_iter().map(Step::Know));
-    let strangers = state.peers.keys().filter(|key| !seen.contains(key));
-    steps.extend(strangers.map(|key| Step::Forget(*key)));
+    let unknown_keys = state.peers.keys().filter(|key| !seen.contains(key));
+    steps.extend(unknown_keys.map(|key| Step::Forget(*key)));
     steps
 }
 
@@ -102,20 +103,20 @@ fn add_peer_key(
     peer: &TunnelPeer,
     key: PublicKey,
     address: Option<Ipv4Addr>,
-    there: Option<&PeerState>,
+    observed: Option<&PeerState>,
     moved: bool,
-    greet: bool,
+    initiate_handshake: bool,
 ) -> Option<DesiredPeerKey> {
     let ranges: BTreeSet<_> = address.iter().map(|it| (IpAddr::V4(*it), 32)).collect();
-    let is_new = there.is_none();
-    let is_lost = |it: &PeerState| !it.has_met && it.endpoint != Some(peer.endpoint.into());
-    let relocate = moved || there.is_none_or(is_lost);
-    let is_right = there.is_some_and(|it| it.ranges == ranges);
-    (is_new || relocate || greet || !is_right).then(|| DesiredPeerKey {
+    let is_new = observed.is_none();
+    let is_lost = |it: &PeerState| !it.has_handshake && it.endpoint != Some(peer.endpoint.into());
+    let relocate = moved || observed.is_none_or(is_lost);
+    let is_right = observed.is_some_and(|it| it.ranges == ranges);
+    (is_new || relocate || initiate_handshake || !is_right).then(|| DesiredPeerKey {
         key,
         endpoint: relocate.then_some(peer.endpoint),
         address,
-        greet: is_new || greet,
+        initiate_handshake: is_new || initiate_handshake,
     })
 }
 

@@ -43,13 +43,13 @@ impl State {
             match step {
                 Step::Listen(port) => self.port = *port,
                 Step::UseKey(key) => self.key = Some(key.public()),
-                Step::Know(peer) => self.know(peer),
+                Step::Know(peer) => self.set_peer(peer),
                 Step::Forget(key) => drop(self.peers.remove(key)),
             }
         }
     }
 
-    fn know(&mut self, peer: &DesiredPeerKey) {
+    fn set_peer(&mut self, peer: &DesiredPeerKey) {
         let range = peer.address.map(|it| (IpAddr::V4(it), 32));
         for known in self.peers.values_mut() {
             known.ranges.retain(|it| Some(*it) != range);
@@ -61,49 +61,52 @@ impl State {
         }
     }
 
-    fn becomes(&mut self, desired: &DesiredTunnel) {
+    fn converge_to(&mut self, desired: &DesiredTunnel) {
         let steps = diff(desired, None, self);
         self.follow(&steps);
     }
 
     /// Returns the key that may send from an address.
-    fn speaker(&self, of: Ipv4Addr) -> Option<PublicKey> {
+    fn key_for_address(&self, of: Ipv4Addr) -> Option<PublicKey> {
         let has = |known: &PeerState| known.ranges.contains(&(of.into(), 32));
         let found = self.peers.iter().find(|(_, known)| has(known));
         found.map(|(key, _)| *key)
     }
 
-    fn meet(&mut self, number: u8) {
-        self.peers.get_mut(&key(number).public()).unwrap().has_met = true;
+    fn complete_handshake(&mut self, number: u8) {
+        self.peers
+            .get_mut(&key(number).public())
+            .unwrap()
+            .has_handshake = true;
     }
 }
 
 #[test]
 fn a_peer_is_reached_by_its_oldest_key_until_it_uses_the_next() {
     let mut state = State::default();
-    state.becomes(&desired(&[1], vec![peer(2, &[20])]));
-    state.meet(20);
+    state.converge_to(&desired(&[1], vec![peer(2, &[20])]));
+    state.complete_handshake(20);
     let both = desired(&[1], vec![peer(2, &[21, 20])]);
-    state.becomes(&both);
-    assert_eq!(state.speaker(address(2)), Some(key(20).public()));
-    state.meet(21);
-    state.becomes(&both);
-    assert_eq!(state.speaker(address(2)), Some(key(21).public()));
-    state.becomes(&desired(&[1], vec![peer(2, &[21])]));
+    state.converge_to(&both);
+    assert_eq!(state.key_for_address(address(2)), Some(key(20).public()));
+    state.complete_handshake(21);
+    state.converge_to(&both);
+    assert_eq!(state.key_for_address(address(2)), Some(key(21).public()));
+    state.converge_to(&desired(&[1], vec![peer(2, &[21])]));
     assert_eq!(state.peers.len(), 1);
-    assert_eq!(state.speaker(address(2)), Some(key(21).public()));
+    assert_eq!(state.key_for_address(address(2)), Some(key(21).public()));
 }
 
 #[test]
 fn host_keeps_its_key_until_rotation_then_handshakes_with_all_peers() {
     let peers = || vec![peer(2, &[20]), peer(3, &[30])];
     let mut state = State::default();
-    state.becomes(&desired(&[1], peers()));
+    state.converge_to(&desired(&[1], peers()));
     assert_eq!(diff(&desired(&[9, 1], peers()), None, &state), []);
     let steps = diff(&desired(&[9], peers()), None, &state);
     assert_eq!(steps[0], Step::UseKey(key(9)));
     let greeted = steps.iter().filter(|step| match step {
-        Step::Know(peer) => peer.greet,
+        Step::Know(peer) => peer.initiate_handshake,
         _ => false,
     });
     assert_eq!(greeted.count(), 2);
@@ -113,8 +116,8 @@ fn host_keeps_its_key_until_rotation_then_handshakes_with_all_peers() {
 fn observed_peer_address_holds_until_a_move_is_announced() {
     let mut state = State::default();
     let before = desired(&[1], vec![peer(2, &[20])]);
-    state.becomes(&before);
-    state.meet(20);
+    state.converge_to(&before);
+    state.complete_handshake(20);
     let elsewhere = "198.51.100.1:7".parse().unwrap();
     let known = state.peers.get_mut(&key(20).public()).unwrap();
     known.endpoint = Some(elsewhere);
@@ -149,16 +152,16 @@ proptest! {
         after in any_desired(),
     ) {
         let mut state = State::default();
-        state.becomes(&before);
+        state.converge_to(&before);
         for (known, met) in state.peers.values_mut().zip(met) {
-            known.has_met = met;
+            known.has_handshake = met;
         }
         let steps = diff(&after, Some(&before), &state);
         state.follow(&steps);
         prop_assert_eq!(diff(&after, Some(&after), &state), []);
         for peer in &after.peers {
-            let speaker = state.speaker(peer.address);
-            prop_assert!(speaker.is_some_and(|key| peer.keys.contains(&key)));
+            let key_for_address = state.key_for_address(peer.address);
+            prop_assert!(key_for_address.is_some_and(|key| peer.keys.contains(&key)));
         }
         let known = after.peers.iter().flat_map(|peer| &peer.keys);
         prop_assert!(state.peers.keys().all(|key| known.clone().any(|it| it == key)));

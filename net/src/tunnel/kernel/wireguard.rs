@@ -34,7 +34,7 @@ const PEERS_PER_MESSAGE: usize = 256;
 /// A connection to the kernel's WireGuard, in the network namespace of the thread that opened it.
 #[derive(Debug)]
 pub(super) struct Wireguard {
-    line: NetlinkSocket<GenlMessage<WireguardMessage>>,
+    socket: NetlinkSocket<GenlMessage<WireguardMessage>>,
     /// The generic netlink family ID.
     family: u16,
 }
@@ -49,7 +49,7 @@ impl Wireguard {
         question.finalize();
         let control: NetlinkSocket<GenlMessage<GenlCtrl>> = NetlinkSocket::open()?;
         // This request makes the kernel load the module.
-        let answers = match control.ask(question, NLM_F_ACK).await {
+        let answers = match control.request(question, NLM_F_ACK).await {
             Err(NetlinkError::Refused(Errno::ENOENT)) => return Ok(None),
             answers => answers?,
         };
@@ -61,8 +61,8 @@ impl Wireguard {
         let Some(family) = family else {
             return Ok(None);
         };
-        let line = NetlinkSocket::open()?;
-        Ok(Some(Self { line, family }))
+        let socket = NetlinkSocket::open()?;
+        Ok(Some(Self { socket, family }))
     }
 
     /// Reads the state of the device.
@@ -70,7 +70,7 @@ impl Wireguard {
         let mut state = State::default();
         let question = self.message(WireguardCmd::GetDevice, Vec::new());
         // A long list of peers spans several responses.
-        for answer in self.line.ask(question, NLM_F_DUMP).await? {
+        for answer in self.socket.request(question, NLM_F_DUMP).await? {
             for attribute in answer.payload.attributes {
                 match attribute {
                     WireguardAttribute::PublicKey(key) => {
@@ -91,7 +91,7 @@ impl Wireguard {
     pub(super) async fn traffic(&self) -> Result<Traffic, NetlinkError> {
         let question = self.message(WireguardCmd::GetDevice, Vec::new());
         let mut traffic = Traffic::default();
-        for answer in self.line.ask(question, NLM_F_DUMP).await? {
+        for answer in self.socket.request(question, NLM_F_DUMP).await? {
             let peers = answer.payload.attributes.iter().flat_map(|it| match it {
                 WireguardAttribute::Peers(peers) => peers.as_slice(),
                 _ => &[],
@@ -122,9 +122,11 @@ impl Wireguard {
                 Step::UseKey(key) => device.push(WireguardAttribute::PrivateKey(key.bytes())),
                 Step::Know(peer) => {
                     peers.push(known(peer));
-                    greeted.extend(peer.greet.then(|| keepalive(peer.key, 0)));
+                    greeted.extend(peer.initiate_handshake.then(|| keepalive(peer.key, 0)));
                 }
-                Step::Forget(key) => peers.push(flagged(*key, WireguardPeerFlags::RemoveMe)),
+                Step::Forget(key) => {
+                    peers.push(peer_with_flags(*key, WireguardPeerFlags::RemoveMe))
+                }
             }
         }
         if !device.is_empty() {
@@ -142,7 +144,7 @@ impl Wireguard {
 
     async fn set(&self, attributes: Vec<WireguardAttribute>) -> Result<(), NetlinkError> {
         let order = self.message(WireguardCmd::SetDevice, attributes);
-        self.line.ask(order, NLM_F_ACK).await.map(drop)
+        self.socket.request(order, NLM_F_ACK).await.map(drop)
     }
 
     fn message(
@@ -158,7 +160,7 @@ impl Wireguard {
 }
 
 fn known(peer: &DesiredPeerKey) -> WireguardPeer {
-    let mut attributes = flagged(peer.key, WireguardPeerFlags::ReplaceAllowedIps).0;
+    let mut attributes = peer_with_flags(peer.key, WireguardPeerFlags::ReplaceAllowedIps).0;
     if let Some(endpoint) = peer.endpoint {
         let endpoint = SocketAddr::V4(endpoint);
         attributes.push(WireguardPeerAttribute::Endpoint(endpoint));
@@ -171,7 +173,7 @@ fn known(peer: &DesiredPeerKey) -> WireguardPeer {
         ])
     });
     attributes.push(WireguardPeerAttribute::AllowedIps(ranges.collect()));
-    if peer.greet {
+    if peer.initiate_handshake {
         // Enabling keepalives sends one immediately, which starts a handshake. `execute` disables
         // them again in a later message.
         attributes.push(WireguardPeerAttribute::PersistentKeepalive(1));
@@ -180,13 +182,13 @@ fn known(peer: &DesiredPeerKey) -> WireguardPeer {
 }
 
 fn keepalive(key: PublicKey, interval_s: u16) -> WireguardPeer {
-    let mut peer = flagged(key, WireguardPeerFlags::UpdateOnly);
+    let mut peer = peer_with_flags(key, WireguardPeerFlags::UpdateOnly);
     let interval = WireguardPeerAttribute::PersistentKeepalive(interval_s);
     peer.0.push(interval);
     peer
 }
 
-fn flagged(key: PublicKey, flags: WireguardPeerFlags) -> WireguardPeer {
+fn peer_with_flags(key: PublicKey, flags: WireguardPeerFlags) -> WireguardPeer {
     WireguardPeer(vec![
         WireguardPeerAttribute::PublicKey(key.bytes()),
         WireguardPeerAttribute::Flags(flags),
@@ -205,7 +207,7 @@ fn read_peer(peer: &WireguardPeer, state: &mut State) {
         match attribute {
             WireguardPeerAttribute::Endpoint(endpoint) => known.endpoint = Some(*endpoint),
             WireguardPeerAttribute::LastHandshake(at) => {
-                known.has_met |= (at.seconds, at.nano_seconds) != (0, 0);
+                known.has_handshake |= (at.seconds, at.nano_seconds) != (0, 0);
             }
             WireguardPeerAttribute::AllowedIps(ranges) => {
                 known.ranges.extend(ranges.iter().filter_map(read_range));
@@ -250,7 +252,7 @@ where
     }
 
     /// Sends `message` and returns all responses.
-    async fn ask(&self, message: M, flags: u16) -> Result<Vec<M>, NetlinkError> {
+    async fn request(&self, message: M, flags: u16) -> Result<Vec<M>, NetlinkError> {
         let mut message = NetlinkMessage::from(message);
         message.header.flags = NLM_F_REQUEST | flags;
         message.finalize();

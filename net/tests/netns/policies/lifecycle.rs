@@ -8,19 +8,19 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use super::*;
-use crate::containers::{Load, call, hear};
+use crate::containers::{Load, call, read_response};
 use crate::lab::WAIT;
 use crate::reach::{Kind, Probe, check};
 
-fn has_table(space: &str) -> bool {
-    exec(space, "nft", "list tables").contains("inet swarmr")
+fn has_table(netns: &str) -> bool {
+    exec(netns, "nft", "list tables").contains("inet swarmr")
 }
 
 fn check_only_the_friend_connects(cluster: &Cluster) {
     let to = (address(TARGET), 8080);
     check(&[
-        Probe::new(cluster.space(FRIEND), Kind::Tcp, to, true),
-        Probe::new(cluster.space(STRANGER), Kind::Tcp, to, false),
+        Probe::new(cluster.netns(FRIEND), Kind::Tcp, to, true),
+        Probe::new(cluster.netns(STRANGER), Kind::Tcp, to, false),
     ]);
 }
 
@@ -38,11 +38,11 @@ fn changes_and_restarts_never_open_or_close_another_path() {
         )
     };
     let before = rules();
-    let allowed = Load::start(cluster.space(FRIEND), address(100), 8080);
-    let denied = Flood::start(cluster.space(STRANGER), cluster.space(TARGET));
+    let allowed = Load::start(cluster.netns(FRIEND), address(100), 8080);
+    let denied = Flood::start(cluster.netns(STRANGER), cluster.netns(TARGET));
     for _ in 0..5 {
         cluster.apply(&policy(&[FRIEND, FAR_FRIEND]));
-        hear(cluster.space(FAR_FRIEND), address(TARGET), 8080);
+        read_response(cluster.netns(FAR_FRIEND), address(TARGET), 8080);
         cluster.apply(&policy(&[FAR_STRANGER, FRIEND]));
     }
     assert_eq!(rules(), before);
@@ -67,7 +67,7 @@ struct Flood {
 
 impl Flood {
     fn start(from: &str, to: &str) -> Self {
-        let bind = |space| inside(space, || UdpSocket::bind("0.0.0.0:9000").unwrap());
+        let bind = |netns| inside(netns, || UdpSocket::bind("0.0.0.0:9000").unwrap());
         let sender = bind(from);
         let receiver = bind(to);
         let (stop, stopped) = channel();
@@ -108,7 +108,7 @@ fn damage_is_reported_and_repaired() {
         let host = &mut cluster.nodes.lab.hosts[0];
         assert_eq!(host.compare(), [""; 0]);
         let known = host.repaired().len();
-        exec(&host.space, "nft", damage);
+        exec(&host.netns, "nft", damage);
         host.reconcile();
         let repaired = host.repaired().split_off(known);
         let is_reported = repaired.iter().any(|it| it.contains("network policies"));
@@ -137,7 +137,7 @@ fn drops_are_counted_and_refusals_reach_an_isolated_client() {
     let mut cluster = Cluster::new();
     cluster.apply(&[ingress(TARGET, &[tasks(&[FRIEND])])]);
     check_only_the_friend_connects(&cluster);
-    let refused = call(cluster.space(TARGET), address(1), 9).unwrap_err();
+    let refused = call(cluster.netns(TARGET), address(1), 9).unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
     let [first, second] = [0, 1].map(|it| cluster.nodes.lab.hosts[it].stats().policy_drops);
     assert!(
@@ -148,7 +148,7 @@ fn drops_are_counted_and_refusals_reach_an_isolated_client() {
 }
 
 #[test]
-fn a_table_that_cannot_be_written_is_a_problem_until_it_can() {
+fn table_write_failure_is_reported_until_it_succeeds() {
     let mut cluster = Cluster::new();
     cluster.apply(&[]);
     // Only the process that owns a table may change it, and the table ends with that process.
@@ -162,8 +162,8 @@ fn a_table_that_cannot_be_written_is_a_problem_until_it_can() {
     owner.stdin.as_mut().unwrap().write_all(command).unwrap();
     WAIT.block_until("the table is taken", || has_table(cluster.host(0)));
     let policies = [ingress(TARGET, &[tasks(&[FRIEND])])];
-    let want = cluster.want(0, &policies);
-    let problems = cluster.nodes.lab.hosts[0].try_apply(want);
+    let desired = cluster.desired(0, &policies);
+    let problems = cluster.nodes.lab.hosts[0].try_apply(desired);
     // `wait` closes its input first.
     owner.wait().unwrap();
     let is_explained = |it: &String| it.starts_with("cannot enforce network policies: ");

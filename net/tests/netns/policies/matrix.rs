@@ -78,12 +78,12 @@ fn path(cluster: &Cluster, name: &str) -> (String, Vec<SocketAddr>, &'static [Ki
     let task = |last| at(&nodes.on(APP, last), 8080);
     let (source, way) = name.split_once(", ").unwrap_or((name, ""));
     let (source, destination) = source.split_once(" to ").unwrap_or((source, ""));
-    let space = match source {
-        "friend" => cluster.space(FRIEND),
-        "far friend" => cluster.space(FAR_FRIEND),
-        "stranger" | "connections" => cluster.space(STRANGER),
-        "far stranger" => cluster.space(FAR_STRANGER),
-        "itself" | "its own connections" => cluster.space(TARGET),
+    let netns = match source {
+        "friend" => cluster.netns(FRIEND),
+        "far friend" => cluster.netns(FAR_FRIEND),
+        "stranger" | "connections" => cluster.netns(STRANGER),
+        "far stranger" => cluster.netns(FAR_STRANGER),
+        "itself" | "its own connections" => cluster.netns(TARGET),
         "node" => cluster.host(0),
         "far node" => cluster.host(1),
         "outside" => &nodes.lab.outside(),
@@ -100,7 +100,7 @@ fn path(cluster: &Cluster, name: &str) -> (String, Vec<SocketAddr>, &'static [Ki
         ("", "host port") => (at(&nodes.node(0)[..1], HOST_PORT), &[Kind::Tcp]),
         ("", "relayed") => (at(&nodes.node(0), RELAYED_PORT), &[Kind::Greeting]),
         ("", "link-local") => {
-            let device = inside(space, || if_nametoindex("eth0").unwrap());
+            let device = inside(netns, || if_nametoindex("eth0").unwrap());
             let target = format!("fe80::{TARGET}").parse().unwrap();
             (
                 vec![SocketAddrV6::new(target, 8080, 0, device).into()],
@@ -108,7 +108,7 @@ fn path(cluster: &Cluster, name: &str) -> (String, Vec<SocketAddr>, &'static [Ki
             )
         }
         ("", "broadcast") => {
-            let device = inside(space, || if_nametoindex("eth0").unwrap());
+            let device = inside(netns, || if_nametoindex("eth0").unwrap());
             let all = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
             let all = SocketAddrV6::new(all, BROADCAST_PORT, 0, device).into();
             let subnet = (address(255), BROADCAST_PORT).into();
@@ -127,7 +127,7 @@ fn path(cluster: &Cluster, name: &str) -> (String, Vec<SocketAddr>, &'static [Ki
         ("resolver", _) => (at(&nodes.on(APP, 1)[..1], 53), &[Kind::Tcp, Kind::Dns]),
         other => panic!("no path {other:?}"),
     };
-    (space.to_owned(), destinations, kinds)
+    (netns.to_owned(), destinations, kinds)
 }
 
 /// Only the target listens on it.
@@ -135,21 +135,21 @@ const BROADCAST_PORT: u16 = 8000;
 
 fn check_matrix(rows: &[(&str, &str)], columns: &[Vec<DesiredPolicy>]) {
     let mut cluster = Cluster::new();
-    start_sink(cluster.space(TARGET), "::", BROADCAST_PORT);
+    start_sink(cluster.netns(TARGET), "::", BROADCAST_PORT);
     for (column, policies) in columns.iter().enumerate() {
         cluster.apply(policies);
         // A new probe may reuse the source port of an earlier one, whose flow stays allowed.
         for host in 0..2 {
-            forget_flows(cluster.host(host));
+            flush_conntrack(cluster.host(host));
         }
         let mut probes = Vec::new();
         for (name, row) in rows {
-            let (space, destinations, kinds) = path(&cluster, name);
+            let (netns, destinations, kinds) = path(&cluster, name);
             let is_open = row.as_bytes()[column] == b'+';
             for to in destinations {
                 probes.extend(kinds.iter().map(|kind| Probe {
                     name: format!("column {}, {name}", column + 1),
-                    ..Probe::new(&space, *kind, to, is_open)
+                    ..Probe::new(&netns, *kind, to, is_open)
                 }));
             }
         }
@@ -199,7 +199,7 @@ fn the_egress_matrix_holds() {
 #[test]
 fn an_isolated_container_reaches_itself_and_cannot_use_another_source_address() {
     let mut cluster = Cluster::new();
-    let target = cluster.space(TARGET).to_owned();
+    let target = cluster.netns(TARGET).to_owned();
     let other = "fd00:0:0:1::99";
     ip(
         &target,
@@ -212,14 +212,14 @@ fn an_isolated_container_reaches_itself_and_cannot_use_another_source_address() 
     };
     cluster.apply(&[]);
     check(&[borrowed(true)]);
-    let mut want = cluster.want(0, &[ingress(TARGET, &[]), egress(TARGET, &[])]);
+    let mut desired = cluster.desired(0, &[ingress(TARGET, &[]), egress(TARGET, &[])]);
     // From its first network to its second. It would not accept a packet from its own address.
-    want.balance.published = vec![DesiredPort {
+    desired.balance.published = vec![DesiredPort {
         masquerade: true,
         ..published(Protocol::Tcp, MESH_PORT, &addresses(TARGET)[1..])
     }];
-    cluster.nodes.lab.hosts[0].apply(want);
-    forget_flows(cluster.host(0));
+    cluster.nodes.lab.hosts[0].apply(desired);
+    flush_conntrack(cluster.host(0));
     let mut probes = vec![borrowed(false)];
     for vip in cluster.nodes.on(APP, 100) {
         probes.push(Probe::new(&target, Kind::Tcp, (vip, 8080), true));
@@ -241,13 +241,13 @@ fn link_local_addresses_are_closed_on_a_network_without_ipv6() {
         "sysctl",
         "-qw net.bridge.bridge-nf-call-ip6tables=0",
     );
-    let (space, to, _) = path(&cluster, "stranger, link-local");
+    let (netns, to, _) = path(&cluster, "stranger, link-local");
     for (policies, is_open) in [
         (vec![], true),
         (vec![ingress(TARGET, &[])], false),
         (vec![egress(STRANGER, &[])], false),
     ] {
         cluster.apply(&policies);
-        check(&[Probe::new(&space, Kind::Tcp, to[0], is_open)]);
+        check(&[Probe::new(&netns, Kind::Tcp, to[0], is_open)]);
     }
 }

@@ -17,7 +17,7 @@ use crate::containers::Server;
 use crate::lab::{enter, exec, inside, ip};
 use crate::nodes::{APP, Nodes, OTHER};
 use crate::reach::start_sink;
-use crate::wants::{published, vip, want};
+use crate::wants::{desired, published, vip};
 
 /// The last address bytes of the containers on the first node, and then of those on the second.
 const TARGET: u8 = 11;
@@ -51,26 +51,26 @@ impl Cluster {
         ] {
             containers.push((last, nodes.add_task(host, &[APP], last)));
         }
-        let hosts = nodes.lab.hosts.iter().map(|it| it.space.clone());
-        let spaces = containers.iter().map(|it| it.1.clone()).chain(hosts);
+        let hosts = nodes.lab.hosts.iter().map(|it| it.netns.clone());
+        let namespaces = containers.iter().map(|it| it.1.clone()).chain(hosts);
         let mut servers = Vec::new();
-        for space in spaces.chain([nodes.lab.outside()]) {
-            inside(&space, || {
+        for netns in namespaces.chain([nodes.lab.outside()]) {
+            inside(&netns, || {
                 std::fs::write("/proc/sys/net/ipv4/ping_group_range", "0 0").unwrap();
             });
             for port in [8080, 8081] {
-                start_sink(&space, "::", port);
-                servers.push(Server::start(&space, port, "server"));
+                start_sink(&netns, "::", port);
+                servers.push(Server::start(&netns, port, "server"));
             }
         }
-        for (last, space) in &containers {
-            ip(space, &format!("addr add fe80::{last}/64 dev eth0 nodad"));
+        for (last, netns) in &containers {
+            ip(netns, &format!("addr add fe80::{last}/64 dev eth0 nodad"));
         }
         let dnat = format!(
             "-t nat -A PREROUTING -i eth0 -p tcp --dport {HOST_PORT} -j DNAT --to {}:8080",
             address(TARGET)
         );
-        exec(&nodes.lab.hosts[0].space, "iptables", &dnat);
+        exec(&nodes.lab.hosts[0].netns, "iptables", &dnat);
         Self {
             nodes,
             containers,
@@ -78,22 +78,22 @@ impl Cluster {
         }
     }
 
-    fn space(&self, last: u8) -> &str {
+    fn netns(&self, last: u8) -> &str {
         &self.containers.iter().find(|it| it.0 == last).unwrap().1
     }
 
     fn host(&self, host: usize) -> &str {
-        &self.nodes.lab.hosts[host].space
+        &self.nodes.lab.hosts[host].netns
     }
 
     /// Returns the desired state of a host, with those of `policies` that select its containers.
-    fn want(&self, host: usize, policies: &[DesiredPolicy]) -> DesiredState {
+    fn desired(&self, host: usize, policies: &[DesiredPolicy]) -> DesiredState {
         let overlays = &self.nodes.overlays;
-        let mut want = want(overlays, host, 2);
+        let mut desired = desired(overlays, host, 2);
         let target = [address(TARGET)];
-        want.balance.host_access = true;
-        want.balance.vips = vec![vip(&overlays[APP], 100, &[TARGET])];
-        want.balance.published = vec![
+        desired.balance.host_access = true;
+        desired.balance.vips = vec![vip(&overlays[APP], 100, &[TARGET])];
+        desired.balance.published = vec![
             published(Protocol::Tcp, MESH_PORT, &target),
             published(Protocol::Udp, MESH_PORT, &target),
             DesiredPort {
@@ -102,19 +102,19 @@ impl Cluster {
             },
         ];
         let is_local = |it: &&DesiredPolicy| usize::from(it.addresses[0].octets()[3] > 20) == host;
-        want.policies = DesiredPolicies {
+        desired.policies = DesiredPolicies {
             partition: None,
             policies: policies.iter().filter(is_local).cloned().collect(),
             multihomed: vec![addresses(TARGET)],
             node_addresses: [self.nodes.node(0), self.nodes.node(1)].concat(),
         };
-        want
+        desired
     }
 
     fn apply(&mut self, policies: &[DesiredPolicy]) {
         for host in 0..2 {
-            let want = self.want(host, policies);
-            self.nodes.lab.hosts[host].apply(want);
+            let desired = self.desired(host, policies);
+            self.nodes.lab.hosts[host].apply(desired);
         }
     }
 }
@@ -191,12 +191,12 @@ fn up_to_8080(rule: DesiredRule) -> DesiredRule {
 }
 
 /// Deletes the conntrack entries of a host's containers.
-fn forget_flows(space: &str) {
+fn flush_conntrack(netns: &str) {
     let all = Range {
         v4: "0.0.0.0/0".parse().unwrap(),
         v6: Some("fd00:0:0:1::/64".parse().unwrap()),
     };
-    let inner = space.to_owned();
+    let inner = netns.to_owned();
     let mut builder = Builder::new_current_thread();
     let runtime = builder.on_thread_start(move || enter(&inner)).build();
     let forgotten = runtime.unwrap().block_on(Flows::Of(vec![all]).forget());

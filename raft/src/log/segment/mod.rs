@@ -74,7 +74,7 @@ pub(super) fn encode_header(number: u64, first_batch: u32) -> [u8; SEGMENT_HEADE
 /// Returns whether a write can safely end at `offset`. It cannot if the sector at `offset` would
 /// hold only a few bytes of this write or of the next one. If those bytes were zeros, recovery
 /// could not distinguish them from an unwritten sector.
-pub(super) fn is_clear_end(offset: u64) -> bool {
+pub(super) fn is_safe_write_boundary(offset: u64) -> bool {
     let in_sector = offset as usize % SECTOR_BYTES;
     in_sector == 0 || (TAIL_BYTES..=SECTOR_BYTES - HOLE_BYTES).contains(&in_sector)
 }
@@ -109,7 +109,7 @@ pub(super) fn scan(
     while offset < bytes.len() {
         match record::decode(&bytes[offset..], number, offset as u64, sealing) {
             Ok(stored) => {
-                offset += stored.place.bytes as usize;
+                offset += stored.location.bytes as usize;
                 scan.good_bytes = offset as u64;
                 scan.next_batch = stored.batch;
                 let is_end = stored.batch_end;
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_segment_is_read_whole() {
+    fn intact_segment_yields_all_records() {
         let (bytes, _) = segment(&[&[10], &[20, 30], &[40]]);
         let scan = scan(1, &bytes, true).unwrap().unwrap();
         assert_eq!(scan.records.len(), 4);

@@ -20,12 +20,12 @@ pub(super) fn classify_tail(
         return Ok("only zeros follow".into());
     }
     let mut next = next_record(number, bytes, offset + 1);
-    let first = next.as_ref().map(|frame| frame.place.offset as usize);
+    let first = next.as_ref().map(|frame| frame.location.offset as usize);
     while let Some(frame) = next {
         if frame.batch != batch {
             return Err(damage(offset, fault, "and later writes are intact"));
         }
-        let end = frame.place.offset as usize + frame.place.bytes as usize;
+        let end = frame.location.offset as usize + frame.location.bytes as usize;
         next = next_record(number, bytes, end);
     }
     let end = first.map_or(bytes.len(), |first| first.min(sector_of_kind(first)));
@@ -33,7 +33,7 @@ pub(super) fn classify_tail(
         return Ok("sectors of the last write are missing".into());
     }
     match (fault, first) {
-        (Fault::Short, None) if !is_whole_but_for_its_length(number, bytes, offset) => {
+        (Fault::Short, None) if !has_only_corrupt_length(number, bytes, offset) => {
             Ok("the last write was truncated".into())
         }
         _ => Err(damage(offset, fault, "and it is not a torn write")),
@@ -44,7 +44,7 @@ pub(super) fn classify_tail(
 fn next_record(number: u64, bytes: &[u8], from: usize) -> Option<Frame<'_>> {
     let last = bytes.len().checked_sub(HEADER_BYTES)?;
     (from..=last)
-        .filter(|offset| record::may_begin(&bytes[*offset..]))
+        .filter(|offset| record::may_start_record(&bytes[*offset..]))
         .find_map(|offset| record::frame(&bytes[offset..], number, offset as u64).ok())
 }
 
@@ -56,7 +56,7 @@ const fn sector_of_kind(offset: usize) -> usize {
 
 /// Returns whether the rest of the file is a record with only its length field wrong. A torn write
 /// cannot cause that.
-fn is_whole_but_for_its_length(number: u64, bytes: &[u8], offset: usize) -> bool {
+fn has_only_corrupt_length(number: u64, bytes: &[u8], offset: usize) -> bool {
     let mut whole = bytes[offset..].to_vec();
     let length = whole.len().checked_sub(HEADER_BYTES);
     let Some(length) = length.and_then(|length| u32::try_from(length).ok()) else {

@@ -107,7 +107,7 @@ fn votes_entries_and_the_commit_position_survive_a_restart() {
 }
 
 #[test]
-fn the_last_record_cut_at_every_byte_costs_only_itself() {
+fn torn_last_record_loses_no_earlier_record() {
     let (dir, path) = three_entries();
     let whole = fs::read(&path).unwrap();
     let last = whole.len() - (record::HEADER_BYTES + 50 + Seal::EXTRA_BYTES);
@@ -160,7 +160,7 @@ fn flipped_bit_fails_startup_with_location_and_advice() {
 }
 
 #[test]
-fn a_log_from_before_is_sealed_when_it_is_opened_and_then_nothing_else_is_taken() {
+fn existing_log_is_resealed_on_open_and_then_requires_the_key() {
     let dir = tempfile::tempdir().unwrap();
     let entries: Vec<_> = (0..40).map(|index| entry(1, index, 300)).collect();
     let mut opened = open_sealed(dir.path(), None).unwrap();
@@ -199,7 +199,7 @@ fn a_log_from_before_is_sealed_when_it_is_opened_and_then_nothing_else_is_taken(
 }
 
 #[test]
-fn a_missing_segment_refuses_the_start() {
+fn missing_segment_fails_startup() {
     for missing in [1, 2] {
         let dir = tempfile::tempdir().unwrap();
         let mut opened = open(dir.path()).unwrap();
@@ -293,7 +293,7 @@ fn purge_beyond_the_end_leaves_an_empty_log_that_continues_there() {
 }
 
 #[test]
-fn a_failed_flush_acknowledges_nothing_any_more_and_ends_the_process() {
+fn failed_flush_stops_acknowledgements_and_exits() {
     let disk = SimDisk::default();
     let (mut log, thread) = Log::open_with(&disk.path("/"), SEGMENT, 500, None).unwrap();
     run(async {

@@ -19,7 +19,7 @@ use self::net::Net;
 pub(crate) use self::store::{Store, View, encode};
 
 /// Timing that tolerates a busy host. No test depends on the speed of a failover.
-pub(crate) const CALM: Timing = Timing {
+pub(crate) const RELAXED_TIMING: Timing = Timing {
     heartbeat: Duration::from_millis(50),
     lease: Duration::from_millis(300),
     election_max: Duration::from_millis(900),
@@ -230,11 +230,15 @@ impl Cluster {
         for node in self.nodes.values() {
             node.raft.wait_applied(index, WAIT_LIMIT).await.unwrap();
         }
-        let wanted = self.values(leader);
+        let expected = self.values(leader);
         for id in self.nodes.keys() {
-            assert_eq!(self.values(*id), wanted, "member {id} and leader {leader}");
+            assert_eq!(
+                self.values(*id),
+                expected,
+                "member {id} and leader {leader}"
+            );
         }
-        wanted
+        expected
     }
 
     pub(crate) fn values(&self, id: MemberId) -> BTreeMap<u64, u64> {
@@ -273,7 +277,7 @@ pub(crate) fn was_refused(error: &ProposeError) -> bool {
 }
 
 /// Returns the leader that an error names.
-pub(crate) fn pointed_at(error: &MembershipError) -> Option<MemberId> {
+pub(crate) fn leader_hint(error: &MembershipError) -> Option<MemberId> {
     match error {
         MembershipError::NotLeader { leader } => leader.as_ref().map(|leader| leader.id),
         _ => None,

@@ -29,7 +29,7 @@ struct NetState {
 }
 
 /// One member's transport.
-struct Wire {
+struct MemberTransport {
     from: MemberId,
     net: Net,
 }
@@ -55,7 +55,7 @@ impl Net {
 
     pub(crate) fn transport(&self, from: MemberId) -> Arc<dyn Transport> {
         let net = self.clone();
-        Arc::new(Wire { from, net })
+        Arc::new(MemberTransport { from, net })
     }
 
     pub(crate) fn listen(&self, addr: &str, id: MemberId, raft: &Raft) {
@@ -90,7 +90,7 @@ impl Net {
     }
 
     /// Returns a message's delay, or `None` if it is dropped.
-    fn travel(&self, from: MemberId, to: MemberId) -> Option<Duration> {
+    fn message_delay(&self, from: MemberId, to: MemberId) -> Option<Duration> {
         let mut state = self.state();
         let lost = state.random.random_range(0..100) < state.loss_percent;
         if lost || state.cut.contains(&(from, to)) {
@@ -107,7 +107,7 @@ impl Net {
     }
 }
 
-impl Transport for Wire {
+impl Transport for MemberTransport {
     fn call(
         &self,
         to: &Member,
@@ -120,7 +120,7 @@ impl Transport for Wire {
         let to = to.clone();
         let trip = async move {
             let never = || futures::future::pending::<Result<Bytes, TransportError>>();
-            let Some(delay) = net.travel(from, to.id) else {
+            let Some(delay) = net.message_delay(from, to.id) else {
                 return never().await;
             };
             pause(delay).await;
@@ -132,7 +132,7 @@ impl Transport for Wire {
             let Ok(answer) = serving.await else {
                 return never().await;
             };
-            let Some(delay) = net.travel(to.id, from) else {
+            let Some(delay) = net.message_delay(to.id, from) else {
                 return never().await;
             };
             pause(delay).await;

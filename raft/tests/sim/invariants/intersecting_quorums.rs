@@ -15,7 +15,7 @@ pub(super) struct IntersectingQuorums {
 }
 
 impl Invariant for IntersectingQuorums {
-    fn see(&mut self, event: &Event<'_>) -> Result<(), String> {
+    fn observe(&mut self, event: &Event<'_>) -> Result<(), String> {
         let Event::Configured {
             member,
             index,
@@ -35,7 +35,7 @@ impl Invariant for IntersectingQuorums {
         let before = self.configurations.range(..index).next_back();
         let after = self.configurations.range(index..).next();
         for (at, other) in before.into_iter().chain(after) {
-            if !always_meet(other, voters) {
+            if !quorums_intersect(other, voters) {
                 return Err(format!(
                     "the voters {other:?} at {at} and {voters:?} at {index} have disjoint quorums"
                 ));
@@ -48,7 +48,7 @@ impl Invariant for IntersectingQuorums {
 
 /// Returns whether every quorum of `one` intersects every quorum of `other`. A quorum needs a
 /// majority of each set in its configuration, so one such pair of sets is enough.
-fn always_meet(one: &[BTreeSet<MemberId>], other: &[BTreeSet<MemberId>]) -> bool {
+fn quorums_intersect(one: &[BTreeSet<MemberId>], other: &[BTreeSet<MemberId>]) -> bool {
     let majority = |voters: &BTreeSet<MemberId>| voters.len() / 2 + 1;
     one.iter().any(|one| {
         let mut other = other.iter();
@@ -64,8 +64,8 @@ fn disjoint_quorums_are_reported() {
     };
     let old = voters(&[&[1, 2, 3]]);
     let new = voters(&[&[1, 4, 5]]);
-    assert!(always_meet(&old, &voters(&[&[1, 2, 3, 4]])));
-    assert!(!always_meet(&old, &new));
+    assert!(quorums_intersect(&old, &voters(&[&[1, 2, 3, 4]])));
+    assert!(!quorums_intersect(&old, &new));
     let both = voters(&[&[1, 2, 3], &[1, 4, 5]]);
-    assert!(always_meet(&old, &both) && always_meet(&both, &new));
+    assert!(quorums_intersect(&old, &both) && quorums_intersect(&both, &new));
 }

@@ -13,13 +13,13 @@ pub(super) struct KeptVotes {
 }
 
 impl Invariant for KeptVotes {
-    fn see(&mut self, event: &Event<'_>) -> Result<(), String> {
+    fn observe(&mut self, event: &Event<'_>) -> Result<(), String> {
         match *event {
             Event::Voted { member, vote } => {
                 let given = self.given.entry(member).or_insert(vote);
                 *given = vote.max(*given);
             }
-            Event::Recalls { member, vote } => {
+            Event::RecoveredVote { member, vote } => {
                 let given = self.given.get(&member);
                 if let Some((term, whom)) = given.filter(|given| **given > vote) {
                     return Err(format!(

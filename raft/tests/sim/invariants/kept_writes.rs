@@ -17,7 +17,7 @@ pub(super) struct KeptWrites {
 
 impl KeptWrites {
     /// Advances a member to `next`, and fails if that skips an acknowledged entry.
-    fn go_on(&mut self, member: MemberId, next: u64) -> Result<(), String> {
+    fn advance(&mut self, member: MemberId, next: u64) -> Result<(), String> {
         let reached = self.reached.insert(member, next).unwrap_or(0);
         match self.acknowledged.range(..next).next_back() {
             Some((lost, _)) if *lost > reached => Err(format!(
@@ -30,7 +30,7 @@ impl KeptWrites {
 }
 
 impl Invariant for KeptWrites {
-    fn see(&mut self, event: &Event<'_>) -> Result<(), String> {
+    fn observe(&mut self, event: &Event<'_>) -> Result<(), String> {
         match *event {
             Event::Acknowledged { index, entry } => {
                 self.acknowledged.insert(index, entry);
@@ -50,10 +50,10 @@ impl Invariant for KeptWrites {
                         "entry {index} was acknowledged, but member {member} has another one there"
                     ));
                 }
-                return self.go_on(member, index);
+                return self.advance(member, index);
             }
             // A snapshot's content is checked by comparing states.
-            Event::Shows { member, index, .. } => {
+            Event::Published { member, index, .. } => {
                 self.reached.insert(member, index);
             }
             _ => {}

@@ -6,8 +6,8 @@ use crate::sim::witness::Event;
 pub(super) struct Linearizable;
 
 impl Invariant for Linearizable {
-    fn see(&mut self, event: &Event<'_>) -> Result<(), String> {
-        let Event::Used { register, history } = event else {
+    fn observe(&mut self, event: &Event<'_>) -> Result<(), String> {
+        let Event::RegisterHistory { register, history } = event else {
             return Ok(());
         };
         history::check(history).map_err(|why| format!("register {register}: {why}"))

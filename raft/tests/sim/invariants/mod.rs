@@ -12,7 +12,7 @@ use super::witness::Event;
 
 pub(super) trait Invariant: Send {
     /// Checks an event. An error describes the violation.
-    fn see(&mut self, event: &Event<'_>) -> Result<(), String>;
+    fn observe(&mut self, event: &Event<'_>) -> Result<(), String>;
 }
 
 pub(super) fn all() -> Vec<Box<dyn Invariant>> {

@@ -11,12 +11,17 @@ use crate::sim::witness::{Ballot, Event};
 #[derive(Default)]
 pub(super) struct OneLeader {
     /// For each vote, the process incarnation that led with it.
-    lives: BTreeMap<Ballot, u64>,
+    incarnations: BTreeMap<Ballot, u64>,
 }
 
 impl Invariant for OneLeader {
-    fn see(&mut self, event: &Event<'_>) -> Result<(), String> {
-        let Event::Leads { member, life, vote } = *event else {
+    fn observe(&mut self, event: &Event<'_>) -> Result<(), String> {
+        let Event::Leads {
+            member,
+            incarnation,
+            vote,
+        } = *event
+        else {
             return Ok(());
         };
         if vote.1 != member {
@@ -25,8 +30,8 @@ impl Invariant for OneLeader {
                 vote.1, vote.0
             ));
         }
-        let first = *self.lives.entry(vote).or_insert(life);
-        if first != life {
+        let first = *self.incarnations.entry(vote).or_insert(incarnation);
+        if first != incarnation {
             return Err(format!(
                 "member {member} is still the leader in term {} after a restart",
                 vote.0

@@ -13,7 +13,7 @@ pub(super) struct SameEntries {
 }
 
 impl Invariant for SameEntries {
-    fn see(&mut self, event: &Event<'_>) -> Result<(), String> {
+    fn observe(&mut self, event: &Event<'_>) -> Result<(), String> {
         let Event::Applied {
             member,
             index,

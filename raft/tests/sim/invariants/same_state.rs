@@ -14,14 +14,14 @@ pub(super) struct SameState {
 }
 
 impl Invariant for SameState {
-    fn see(&mut self, event: &Event<'_>) -> Result<(), String> {
+    fn observe(&mut self, event: &Event<'_>) -> Result<(), String> {
         let (Event::Applied {
             member,
             index,
             state,
             ..
         }
-        | Event::Shows {
+        | Event::Published {
             member,
             index,
             state,

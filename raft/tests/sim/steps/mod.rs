@@ -42,8 +42,8 @@ pub(crate) const CONSENSUS: &str = "raft";
 
 /// Limits on the steps and the virtual time of one history. Exceeding them indicates a livelock or
 /// a deadlock.
-const MOST_STEPS: u64 = 50_000_000;
-const LONGEST: Duration = Duration::from_secs(3_600);
+const MAX_STEPS: u64 = 50_000_000;
+const MAX_VIRTUAL_TIME: Duration = Duration::from_secs(3_600);
 
 thread_local! {
     static STEPS: RefCell<Option<Steps>> = const { RefCell::new(None) };
@@ -59,7 +59,7 @@ struct Steps {
     /// The process whose task is being polled.
     current: Process,
     awake: Arc<Awake>,
-    able: Vec<usize>,
+    runnable: Vec<usize>,
     taken: u64,
     /// A hash of the schedule so far.
     trace: u64,
@@ -81,13 +81,13 @@ type Work = Pin<Box<dyn Future<Output = ()>>>;
 
 struct Running {
     /// Checked after each step. `None` once the process has exited.
-    can_go_on: Option<Box<dyn Fn() -> bool>>,
+    is_alive: Option<Box<dyn Fn() -> bool>>,
     /// How far the process's clock lags.
     lag: Duration,
 }
 
 /// Returns whether a simulation is running on this thread.
-pub(crate) fn are_taken() -> bool {
+pub(crate) fn is_simulating() -> bool {
     STEPS.with_borrow(Option::is_some)
 }
 
@@ -109,8 +109,10 @@ pub(crate) fn run<T: 'static>(
         let _ = done.send(main.await);
     });
     spawn_in(WORLD, CONSENSUS, async {
-        tokio::time::sleep(LONGEST).await;
-        fail(format!("after {LONGEST:?} the simulation has not finished"));
+        tokio::time::sleep(MAX_VIRTUAL_TIME).await;
+        fail(format!(
+            "after {MAX_VIRTUAL_TIME:?} the simulation has not finished"
+        ));
     });
     runtime.block_on(unconstrained(poll_fn(|context| {
         loop {
@@ -135,11 +137,11 @@ pub(crate) fn fail(why: String) {
     });
 }
 
-/// Starts a process that is killed as soon as `can_go_on` returns `false` after a step.
-pub(crate) fn begin(can_go_on: impl Fn() -> bool + 'static) -> Process {
+/// Starts a process that is killed as soon as `is_alive` returns `false` after a step.
+pub(crate) fn begin(is_alive: impl Fn() -> bool + 'static) -> Process {
     with(|steps| {
         steps.processes.push(Running {
-            can_go_on: Some(Box::new(can_go_on)),
+            is_alive: Some(Box::new(is_alive)),
             lag: Duration::ZERO,
         });
         steps.processes.len() - 1
@@ -164,7 +166,7 @@ pub(crate) fn spawn_in(
 ) {
     let mut work: Option<Work> = Some(Box::pin(work));
     with(|steps| {
-        if steps.processes[process].can_go_on.is_none() {
+        if steps.processes[process].is_alive.is_none() {
             return;
         }
         let number = steps.tasks.len();
@@ -209,7 +211,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
 /// Kills a process and drops all of its tasks.
 pub(crate) fn kill(process: Process) {
     let ended: Vec<Task> = with(|steps| {
-        steps.processes[process].can_go_on = None;
+        steps.processes[process].is_alive = None;
         let tasks = steps.tasks.iter_mut();
         let of_it = tasks.filter_map(|task| task.take_if(|task| task.process == process));
         of_it.collect()
@@ -230,7 +232,7 @@ pub(crate) fn hold(process: Process, lane: Option<&'static str>, is_held: bool) 
 }
 
 /// Sets a process's clock back, as if it had been paused for `by`.
-pub(crate) fn set_back(process: Process, by: Duration) {
+pub(crate) fn set_clock_back(process: Process, by: Duration) {
     with(|steps| steps.processes[process].lag += by);
 }
 
@@ -295,7 +297,7 @@ fn take(number: usize) {
         .as_mut()
         .poll(&mut Context::from_waker(&waker))
         .is_ready();
-    let (ended, can_go_on) = with(|steps| {
+    let (ended, is_alive) = with(|steps| {
         steps.current = WORLD;
         let ended = match &mut steps.tasks[number] {
             Some(task) if !is_done => {
@@ -308,11 +310,11 @@ fn take(number: usize) {
                 Some(work)
             }
         };
-        let running = steps.processes[process].can_go_on.as_ref();
-        (ended, running.is_none_or(|can_go_on| can_go_on()))
+        let running = steps.processes[process].is_alive.as_ref();
+        (ended, running.is_none_or(|is_alive| is_alive()))
     });
     drop(ended);
-    if !can_go_on {
+    if !is_alive {
         kill(process);
     }
 }
@@ -323,13 +325,13 @@ impl Steps {
             random: SmallRng::seed_from_u64(seed),
             tasks: Vec::new(),
             processes: vec![Running {
-                can_go_on: Some(Box::new(|| true)),
+                is_alive: Some(Box::new(|| true)),
                 lag: Duration::ZERO,
             }],
             held: BTreeSet::new(),
             current: WORLD,
             awake: Arc::default(),
-            able: Vec::new(),
+            runnable: Vec::new(),
             taken: 0,
             trace: seed,
             moment: 0,
@@ -341,32 +343,35 @@ impl Steps {
     /// Picks a runnable task at random. If there is none, `waker` is woken when there may be one.
     fn next(&mut self, waker: &Waker) -> Option<usize> {
         let Self {
-            tasks, held, able, ..
+            tasks,
+            held,
+            runnable,
+            ..
         } = self;
         let mut awake = self.awake.lock();
         let (awake, idle) = &mut *awake;
         awake.retain(|number| tasks[*number].is_some());
-        able.clear();
-        able.extend(awake.iter().copied().filter(|number| {
+        runnable.clear();
+        runnable.extend(awake.iter().copied().filter(|number| {
             let task = tasks[*number].as_ref();
             held.is_empty() || task.is_some_and(|task| !task.is_held(held))
         }));
-        let chosen = match able.len() {
+        let chosen = match runnable.len() {
             0 => {
                 *idle = Some(waker.clone());
                 return None;
             }
-            1 => able[0],
-            count => able[self.random.random_range(0..count)],
+            1 => runnable[0],
+            count => runnable[self.random.random_range(0..count)],
         };
         awake.remove(&chosen);
         self.trace = (self.trace ^ chosen as u64)
             .wrapping_mul(0x9e37_79b9_7f4a_7c15)
             .rotate_left(23);
         self.taken += 1;
-        if self.taken == MOST_STEPS {
+        if self.taken == MAX_STEPS {
             self.failure = Some(format!(
-                "after {MOST_STEPS} steps the simulation has not finished"
+                "after {MAX_STEPS} steps the simulation has not finished"
             ));
         }
         Some(chosen)

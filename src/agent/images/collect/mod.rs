@@ -77,7 +77,7 @@ impl ImageCollector {
 
     /// Runs `obtain`, which pulls or copies `reference`, and records the image that it brings. Makes
     /// room first, and tries once more if the disk was too full after all.
-    pub(super) async fn bring<T, F>(
+    pub(super) async fn obtain_and_track<T, F>(
         &self,
         reference: &str,
         obtain: impl Fn() -> F,

@@ -5,7 +5,7 @@ use swarmr_runtime::RuntimeError;
 use swarmr_runtime::images::ImageView;
 use swarmr_spec::{NodeId, image};
 
-use crate::images::records::BroughtImage;
+use crate::images::records::TrackedImage;
 use crate::node::disk::{Amount, Disk};
 
 /// Collection begins above this use of the disk, in percent, and ends below [`LOW_WATER_MARK`]. The
@@ -73,7 +73,7 @@ fn is_below_minimum(disk: Disk, incoming: u64) -> bool {
 /// Estimates the space that a pull needs from the repository's earlier images. The engine holds the
 /// compressed and the unpacked layers at once.
 pub(super) fn expected_bytes<'a>(
-    brought: impl Iterator<Item = &'a BroughtImage>,
+    brought: impl Iterator<Item = &'a TrackedImage>,
     reference: &str,
 ) -> u64 {
     let repository = image::repository(reference);
@@ -123,7 +123,7 @@ fn is_named_only_by(view: &ImageView, references: &[String]) -> bool {
 #[derive(Debug)]
 pub(super) struct Candidate {
     pub(super) view: ImageView,
-    pub(super) record: BroughtImage,
+    pub(super) record: TrackedImage,
     pub(super) need: Need,
     provenance: Provenance,
 }
@@ -132,11 +132,11 @@ impl Candidate {
     /// Returns `None` if a service requires the image, or a user has given it another name.
     pub(super) fn new(
         view: ImageView,
-        record: BroughtImage,
+        record: TrackedImage,
         provenance: Provenance,
         needed: &NeededImages,
     ) -> Option<Self> {
-        let is_meant = |reference: &String| match image::digest(reference) {
+        let refers_to_image = |reference: &String| match image::digest(reference) {
             Some(digest) => {
                 digest == view.id
                     || provenance.aliases.contains(&digest)
@@ -144,10 +144,12 @@ impl Candidate {
             }
             None => view.tags.contains(&image::familiar(reference)),
         };
-        if needed.required.iter().any(is_meant) || !is_named_only_by(&view, &record.references) {
+        if needed.required.iter().any(refers_to_image)
+            || !is_named_only_by(&view, &record.references)
+        {
             return None;
         }
-        let need = if needed.history.iter().any(is_meant) {
+        let need = if needed.history.iter().any(refers_to_image) {
             Need::History
         } else {
             Need::Nothing
@@ -210,9 +212,9 @@ mod tests {
             created_at: Timestamp(0),
             tagged_at: None,
         };
-        let record = BroughtImage {
+        let record = TrackedImage {
             references: texts(&["app:1"]),
-            ..BroughtImage::default()
+            ..TrackedImage::default()
         };
         let needed = NeededImages {
             required: texts(required).into_iter().collect(),

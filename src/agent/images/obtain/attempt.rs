@@ -295,10 +295,10 @@ impl Attempt<'_> {
         }
         if is_nowhere {
             let load = "load it on any node with \"swarmr image load FILE\"";
-            self.problems.push(match self.images.peers.silent() {
+            self.problems.push(match self.images.peers.unresponsive() {
                 0 => format!("no other node has the image: {load}"),
-                silent => {
-                    format!("no reachable node has the image ({silent} unreachable): {load}")
+                unresponsive => {
+                    format!("no reachable node has the image ({unresponsive} unreachable): {load}")
                 }
             });
         }

@@ -63,13 +63,13 @@ impl Images {
     pub(crate) async fn obtain(
         &self,
         runtime: &dyn Runtime,
-        wanted: &DesiredImage,
+        desired: &DesiredImage,
         progress: &watch::Sender<String>,
     ) -> Result<ObtainedImage, RuntimeError> {
-        let reference = wanted.reference.as_str();
+        let reference = desired.reference.as_str();
         progress.send_replace(format!("pulling image {reference}"));
-        let key = (wanted.service, reference.to_owned());
-        let mut shared = self.attempts.enter(key).await;
+        let key = (desired.service, reference.to_owned());
+        let mut shared = self.attempts.acquire(key).await;
         if let Some(result) = &*shared {
             return result.clone();
         }
@@ -77,7 +77,7 @@ impl Images {
             Some(obtained) => Ok(obtained),
             None => {
                 let local = self.find_local(reference).await?;
-                let uses_registry = match wanted.policy {
+                let uses_registry = match desired.policy {
                     None | Some(PullPolicy::Always) => true,
                     Some(PullPolicy::IfNotPresent) => {
                         !local.as_ref().is_some_and(|it| it.is_native)
@@ -89,7 +89,7 @@ impl Images {
                     runtime,
                     reference,
                     repository: image::repository(reference),
-                    login: wanted.login.as_ref(),
+                    login: desired.login.as_ref(),
                     progress,
                     platform: self.platform().await?,
                     local,

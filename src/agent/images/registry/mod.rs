@@ -14,11 +14,11 @@ use swarmr_spec::secret::SecretPayload;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use self::pull_error::explained;
+use self::pull_error::with_advice;
 
 /// How long a credential helper's result is cached. Cloud providers issue passwords that last for
 /// hours.
-const FRESH: Duration = Duration::from_secs(300);
+const CREDENTIAL_TTL: Duration = Duration::from_secs(300);
 
 /// The source of this node's credentials for a registry.
 #[derive(Debug, Clone)]
@@ -61,7 +61,7 @@ pub(crate) async fn pull(
     let pulled = with_login(reference, login, pull).await;
     let Err(error) = pulled else { return Ok(()) };
     let error = throttling::with_retry_after(reference, error).await;
-    Err(explained(reference, error))
+    Err(with_advice(reference, error))
 }
 
 /// Runs a request to the registry of `reference` with the credentials from `login`.
@@ -112,13 +112,13 @@ impl CredentialCache {
         let known = self.0.lock().await.entry(key).or_default().clone();
         let mut known = known.lock().await;
         if let Some(cached) = &*known
-            && cached.at.elapsed() < FRESH
+            && cached.at.elapsed() < CREDENTIAL_TTL
             && refused.is_none_or(|refused| cached.at > refused)
         {
             return Ok(cached.clone());
         }
-        let answer = credential::ask_helper(helper, credential::server(registry)).await;
-        let login = answer.map_err(|error| failed(error.to_string()))?;
+        let response = credential::ask_helper(helper, credential::server(registry)).await;
+        let login = response.map_err(|error| failed(error.to_string()))?;
         let auth = login.map(|login| login.to_json()).transpose();
         let cached = CachedCredential {
             at: Instant::now(),

@@ -34,7 +34,7 @@ const HELP: [(&[&str], &str); 4] = [
 
 /// Adds advice and the registry's name to an error. Engines omit the name of their default
 /// registry.
-pub(super) fn explained(reference: &str, error: RuntimeError) -> RuntimeError {
+pub(super) fn with_advice(reference: &str, error: RuntimeError) -> RuntimeError {
     let (kind, message): (fn(String) -> RuntimeError, String) = match error {
         RuntimeError::NoSuchImage(message) => (RuntimeError::NoSuchImage, message),
         RuntimeError::Refused(message) => (RuntimeError::Refused, message),
@@ -68,13 +68,13 @@ mod tests {
     fn repeated_causes_are_reported_once() {
         let error = RuntimeError::NoSuchImage("manifest unknown: manifest unknown".to_owned());
         assert_eq!(
-            explained("reg.example/web:2", error).to_string(),
+            with_advice("reg.example/web:2", error).to_string(),
             "registry reg.example: manifest unknown"
         );
     }
 
     #[test]
-    fn each_refusal_names_the_registry_and_what_helps() {
+    fn pull_errors_name_the_registry_and_a_fix() {
         for (text, help) in [
             ("manifest for web:2 not found: manifest unknown", ""),
             (
@@ -97,7 +97,7 @@ mod tests {
             ("unexpected end of JSON input", ""),
         ] {
             let refused = RuntimeError::Refused(text.to_owned());
-            let message = explained("reg.example:5000/web:2", refused).to_string();
+            let message = with_advice("reg.example:5000/web:2", refused).to_string();
             let begins = format!("registry reg.example:5000: {text}");
             let rest = message.strip_prefix(&begins).unwrap();
             assert!(
@@ -106,6 +106,6 @@ mod tests {
             );
         }
         let passing = RuntimeError::Unavailable("gone".to_owned());
-        assert_eq!(explained("web", passing.clone()), passing);
+        assert_eq!(with_advice("web", passing.clone()), passing);
     }
 }

@@ -117,14 +117,14 @@ fn invalid_headers_and_sparse_files_are_rejected() {
 
 #[test]
 fn archives_from_gnu_tar_are_read() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let long = "long".repeat(40);
-    std::fs::write(folder.path().join(&long), "content").unwrap();
-    std::os::unix::fs::symlink(&long, folder.path().join("link")).unwrap();
+    std::fs::write(dir.path().join(&long), "content").unwrap();
+    std::os::unix::fs::symlink(&long, dir.path().join("link")).unwrap();
     for format in ["gnu", "pax"] {
         let output = Command::new("tar")
             .args(["--format", format, "-cf", "-", "-C"])
-            .arg(folder.path())
+            .arg(dir.path())
             .arg(".")
             .output()
             .unwrap();

@@ -77,7 +77,7 @@ impl Built {
 
 fn add_blob(files: &mut Files, blob: Bytes) -> Value {
     let descriptor = json!({"digest": digest_of(&blob), "size": blob.len()});
-    files.insert(archive::place(digest_of(&blob)), blob);
+    files.insert(archive::blob_path(digest_of(&blob)), blob);
     descriptor
 }
 

@@ -30,7 +30,7 @@ const NAME: &str = "missing:1";
 struct Node {
     engine: Arc<Engine>,
     images: Arc<Images>,
-    door: Endpoint,
+    endpoint: Endpoint,
     folder: tempfile::TempDir,
 }
 
@@ -49,15 +49,15 @@ impl Node {
         reference: &str,
         policy: Option<swarmr_spec::extension::PullPolicy>,
     ) -> Result<ObtainedImage, RuntimeError> {
-        let wanted = DesiredImage {
+        let desired = DesiredImage {
             service: ServiceId::from_bits(1),
             reference: reference.to_owned(),
             login: None,
             policy,
         };
-        let say = watch::Sender::new(String::new());
+        let progress = watch::Sender::new(String::new());
         let runtime = FakeRuntime::default();
-        self.images.obtain(&runtime, &wanted, &say).await
+        self.images.obtain(&runtime, &desired, &progress).await
     }
 
     /// Returns the number of nodes that have downloaded a layer from this one.
@@ -71,7 +71,7 @@ impl Node {
 fn nodes(count: u128) -> Vec<Node> {
     let cluster = ClusterId::from_bits(7);
     let ca = Ca::create(&cluster.to_string(), SystemTime::now()).unwrap();
-    let doors: Vec<(NodeId, Endpoint)> = (1..=count)
+    let endpoints: Vec<(NodeId, Endpoint)> = (1..=count)
         .map(|number| {
             let id = NodeId::from_bits(number);
             let key = NodeKey::generate().unwrap();
@@ -91,21 +91,21 @@ fn nodes(count: u128) -> Vec<Node> {
             )
         })
         .collect();
-    let members: Vec<ClusterMember> = doors
+    let members: Vec<ClusterMember> = endpoints
         .iter()
         .map(|(node, endpoint)| ClusterMember {
             node: *node,
             addr: endpoint.local_addr().ok(),
         })
         .collect();
-    let nodes = doors.into_iter();
+    let nodes = endpoints.into_iter();
     nodes
         .map(|(id, endpoint)| node(cluster, id, endpoint, &members))
         .collect()
 }
 
-fn node(cluster: ClusterId, id: NodeId, door: Endpoint, members: &[ClusterMember]) -> Node {
-    let pool = Pool::new(&door, PoolOptions::default());
+fn node(cluster: ClusterId, id: NodeId, endpoint: Endpoint, members: &[ClusterMember]) -> Node {
+    let pool = Pool::new(&endpoint, PoolOptions::default());
     for member in members {
         pool.set_address(&member.node.to_string(), member.addr.unwrap());
     }
@@ -156,24 +156,24 @@ fn node(cluster: ClusterId, id: NodeId, door: Endpoint, members: &[ClusterMember
         pool,
     };
     let folder = tempfile::tempdir().unwrap();
-    let told = watch::Sender::new(Some(Arc::new(assignment)));
+    let assignments = watch::Sender::new(Some(Arc::new(assignment)));
     let images = Images::new(
         format!("h{id}"),
         folder.path(),
         Timestamp(0),
         sharing,
-        told.subscribe(),
+        assignments.subscribe(),
     );
     let images = Arc::new(images);
     let serving = images.clone();
     let router = Router::new().route(IMAGE, Access::Node, move |connection| {
         serving.clone().serve(connection)
     });
-    door.serve(router).unwrap();
+    endpoint.serve(router).unwrap();
     Node {
         engine,
         images,
-        door,
+        endpoint,
         folder,
     }
 }
@@ -251,8 +251,8 @@ async fn missing_image_fails_with_advice() {
 }
 
 /// Responds as a malicious node that claims to have everything and sends wrong data.
-async fn lie(ask: ImageRequest, image: &Built) -> ImageResponse {
-    match ask {
+async fn malicious_response(request: ImageRequest, image: &Built) -> ImageResponse {
+    match request {
         ImageRequest::Find { .. } => ImageResponse::Found(Box::new(Found {
             image: image.id(),
             hostname: "liar".to_owned(),
@@ -290,14 +290,14 @@ async fn wrong_content_from_a_node_is_rejected() {
             let answer = move |_, request: Bytes| {
                 let image = image.clone();
                 async move {
-                    let answer = lie(codec::decode(&request).unwrap(), &image).await;
+                    let answer = malicious_response(codec::decode(&request).unwrap(), &image).await;
                     Bytes::from(codec::encode(&answer).unwrap())
                 }
             };
             serve_calls(connection, 8, 1 << 20, answer).await;
         }
     });
-    nodes[0].door.serve(router).unwrap();
+    nodes[0].endpoint.serve(router).unwrap();
     assert_eq!(nodes[2].obtain().await, Ok(Some(NAME.to_owned())));
     let found = nodes[2].engine.find(NAME).await.unwrap().unwrap();
     assert_eq!(found.id, image.id());

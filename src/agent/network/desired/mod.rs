@@ -85,11 +85,11 @@ pub(crate) fn restrict_to_host(mut assignment: Assignment, ipv6: bool) -> Assign
 /// even if the managers still list them as serving.
 pub fn desired_state(
     assignment: &Assignment,
-    out: &Exclusions,
+    exclusions: &Exclusions,
     underlay: &Underlay,
 ) -> NetworkWants {
-    let mut balance = balancing(assignment, out, underlay);
-    selectors::add_to(&mut balance, assignment, out);
+    let mut balance = balancing(assignment, exclusions, underlay);
+    selectors::add_to(&mut balance, assignment, exclusions);
     NetworkWants {
         tunnel: tunnel::want(assignment, underlay),
         overlay: DesiredOverlay {
@@ -103,7 +103,7 @@ pub fn desired_state(
         policies: policies::of(assignment),
         restore_engine_rules: !assignment.networks.is_empty() || !assignment.tasks.is_empty(),
         dns: Table {
-            networks: names::of(assignment, out),
+            networks: names::of(assignment, exclusions),
             callers: callers(assignment),
             ..Table::default()
         },
@@ -111,21 +111,28 @@ pub fn desired_state(
 }
 
 /// Returns the load balancing of services.
-fn balancing(assignment: &Assignment, out: &Exclusions, underlay: &Underlay) -> DesiredBalancing {
-    let dead = addresses_of(assignment, |endpoint| out.dead.contains(&endpoint.task));
+fn balancing(
+    assignment: &Assignment,
+    exclusions: &Exclusions,
+    underlay: &Underlay,
+) -> DesiredBalancing {
+    let dead = addresses_of(assignment, |endpoint| {
+        exclusions.dead.contains(&endpoint.task)
+    });
     let suspected = addresses_of(assignment, |it| {
-        silence(it, out) == Some(PeerFailure::Suspected)
+        peer_failure(it, exclusions) == Some(PeerFailure::Suspected)
     });
     let unavailable = addresses_of(assignment, |it| {
-        out.unready.contains(&it.task) || silence(it, out) == Some(PeerFailure::Gone)
+        exclusions.unready.contains(&it.task)
+            || peer_failure(it, exclusions) == Some(PeerFailure::Gone)
     });
-    let shunned = [&dead | &unavailable, suspected];
+    let excluded = [&dead | &unavailable, suspected];
     let services = backend_selection::services(assignment);
     DesiredBalancing {
         vips: assignment
             .networks
             .iter()
-            .flat_map(|network| vips(network, assignment.node, out))
+            .flat_map(|network| vips(network, assignment.node, exclusions))
             .collect(),
         published: assignment
             .published
@@ -134,7 +141,7 @@ fn balancing(assignment: &Assignment, out: &Exclusions, underlay: &Underlay) -> 
                 let service = services.get(&(port.network, port.service));
                 at_addresses(
                     port,
-                    published(port, &shunned, service.copied(), assignment.node),
+                    published(port, &excluded, service.copied(), assignment.node),
                 )
             })
             .collect(),
@@ -164,12 +171,12 @@ fn balancing(assignment: &Assignment, out: &Exclusions, underlay: &Underlay) -> 
 
 fn addresses_of(
     assignment: &Assignment,
-    which: impl Fn(&NetworkEndpoint) -> bool,
+    predicate: impl Fn(&NetworkEndpoint) -> bool,
 ) -> BTreeSet<Ipv4Addr> {
     let services = assignment.networks.iter().flat_map(|it| &it.services);
     services
         .flat_map(|service| &service.endpoints)
-        .filter(|endpoint| which(endpoint))
+        .filter(|endpoint| predicate(endpoint))
         .map(|endpoint| endpoint.address)
         .collect()
 }
@@ -283,28 +290,34 @@ fn net_subnet6(subnet: Subnet6) -> NetSubnet6 {
 }
 
 /// Returns the failure state of an endpoint's node, or `None` if it is responsive.
-pub(crate) fn silence(endpoint: &NetworkEndpoint, out: &Exclusions) -> Option<PeerFailure> {
-    out.silent.get(&endpoint.node).copied()
+pub(crate) fn peer_failure(
+    endpoint: &NetworkEndpoint,
+    exclusions: &Exclusions,
+) -> Option<PeerFailure> {
+    exclusions.silent.get(&endpoint.node).copied()
 }
 
-pub(crate) fn serving_addresses(service: &NetworkService, out: &Exclusions) -> Vec<Ipv4Addr> {
+pub(crate) fn serving_addresses(
+    service: &NetworkService,
+    exclusions: &Exclusions,
+) -> Vec<Ipv4Addr> {
     let endpoints = service.endpoints.iter();
-    let serving = endpoints.filter(|it| it.serving && !out.unready.contains(&it.task));
-    let best = out.reachable(serving, |endpoint| (endpoint.task, endpoint.node));
+    let serving = endpoints.filter(|it| it.serving && !exclusions.unready.contains(&it.task));
+    let best = exclusions.reachable(serving, |endpoint| (endpoint.task, endpoint.node));
     best.into_iter().map(|endpoint| endpoint.address).collect()
 }
 
 fn vips<'a>(
     network: &'a AssignedNetwork,
     here: NodeId,
-    out: &'a Exclusions,
+    exclusions: &'a Exclusions,
 ) -> impl Iterator<Item = DesiredVip> + 'a {
     network.services.iter().filter_map(move |service| {
         Some(DesiredVip {
             name: format!("{} on {}", service.name, network.name),
             address: service.virtual_address?,
             backends: backend_selection::select_backends(
-                serving_addresses(service, out),
+                serving_addresses(service, exclusions),
                 service,
                 here,
             ),
@@ -317,15 +330,19 @@ fn vips<'a>(
 /// the second only if no other backend remains.
 fn published(
     port: &PublishedPort,
-    shunned: &[BTreeSet<Ipv4Addr>; 2],
+    excluded: &[BTreeSet<Ipv4Addr>; 2],
     service: Option<&NetworkService>,
     here: NodeId,
 ) -> DesiredPort {
-    let [never, rather_not] = shunned;
+    let [never, last_resort] = excluded;
     let backends = port.backends.iter().filter(|it| !never.contains(it));
-    let (suspected, heard): (Vec<_>, Vec<_>) =
-        backends.copied().partition(|it| rather_not.contains(it));
-    let best = if heard.is_empty() { suspected } else { heard };
+    let (suspected, responsive): (Vec<_>, Vec<_>) =
+        backends.copied().partition(|it| last_resort.contains(it));
+    let best = if responsive.is_empty() {
+        suspected
+    } else {
+        responsive
+    };
     let backends = match service {
         Some(service) => backend_selection::select_backends(best, service, here),
         None => best,

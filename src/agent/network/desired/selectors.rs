@@ -22,18 +22,22 @@ pub(crate) fn on_network(
 pub(crate) fn serving_members<'a>(
     selector: &'a AssignedSelector,
     port: Option<usize>,
-    out: &Exclusions,
+    exclusions: &Exclusions,
 ) -> Vec<&'a SelectorMember> {
     let serving = selector.members.iter().filter(|member| {
         member.serving
-            && (selector.publish_not_ready || !out.unready.contains(&member.task))
+            && (selector.publish_not_ready || !exclusions.unready.contains(&member.task))
             && port.is_none_or(|port| target(member, port).is_some())
     });
-    out.reachable(serving, |member| (member.task, member.node))
+    exclusions.reachable(serving, |member| (member.task, member.node))
 }
 
 /// Adds the selector services of the assigned networks to `balance`.
-pub(super) fn add_to(balance: &mut DesiredBalancing, assignment: &Assignment, out: &Exclusions) {
+pub(super) fn add_to(
+    balance: &mut DesiredBalancing,
+    assignment: &Assignment,
+    exclusions: &Exclusions,
+) {
     for network in &assignment.networks {
         for selector in on_network(assignment, network.id) {
             let name = format!("{} on {}", selector.name, network.name);
@@ -43,7 +47,7 @@ pub(super) fn add_to(balance: &mut DesiredBalancing, assignment: &Assignment, ou
                     (selector, position),
                     &name,
                     (assignment, network),
-                    out,
+                    exclusions,
                 );
             }
             let Some(address) = selector.address else {
@@ -52,7 +56,7 @@ pub(super) fn add_to(balance: &mut DesiredBalancing, assignment: &Assignment, ou
             let mut backends = Vec::new();
             if selector.ports.is_empty() && !selector.kubernetes {
                 backends.extend(
-                    serving_members(selector, None, out)
+                    serving_members(selector, None, exclusions)
                         .iter()
                         .map(|it| it.address),
                 );
@@ -73,15 +77,15 @@ fn add_port(
     (selector, position): (&AssignedSelector, usize),
     name: &str,
     (assignment, network): (&Assignment, &AssignedNetwork),
-    out: &Exclusions,
+    exclusions: &Exclusions,
 ) {
     let port = &selector.ports[position];
     let protocol = net_protocol(port.protocol);
-    let members = serving_members(selector, Some(position), out);
+    let members = serving_members(selector, Some(position), exclusions);
     let targets = members.iter();
     let targets = targets.filter_map(|it| Some((it.address, target(it, position)?)));
     let targets: Vec<(Ipv4Addr, u16)> = if selector.api_server {
-        api_server::backends(assignment, out)
+        api_server::backends(assignment, exclusions)
     } else {
         targets.collect()
     };

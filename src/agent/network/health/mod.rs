@@ -60,10 +60,10 @@ impl HealthCheck {
             faults.extend(firewalls.faults.iter().cloned());
             faults.extend(failures.iter().map(|(_, fault)| fault.clone()));
             failing = failures.into_iter().map(|(target, _)| target).collect();
-            self.publish(lasting(&mut first_seen, faults, Instant::now()));
+            self.publish(persistent_faults(&mut first_seen, faults, Instant::now()));
             let problems = self.proxy.borrow().clone().unwrap_or_default().problems;
             let problems = problems.into_iter().collect();
-            let faults = lasting(&mut first_seen_in_proxy, problems, Instant::now());
+            let faults = persistent_faults(&mut first_seen_in_proxy, problems, Instant::now());
             self.machine.send_if_modified(|machine| {
                 let known = &mut machine.condition.proxy_faults;
                 std::mem::replace(known, faults) != *known
@@ -135,7 +135,7 @@ fn sample(all: Vec<PeerTarget>, failing: &[PeerTarget], round: usize) -> Vec<Pee
 
 /// Records when each of the current `faults` began, and returns those that have lasted at least
 /// `GRACE`.
-fn lasting(
+fn persistent_faults(
     first_seen: &mut BTreeMap<String, Instant>,
     faults: BTreeSet<String>,
     now: Instant,
@@ -144,10 +144,10 @@ fn lasting(
     for fault in faults {
         first_seen.entry(fault).or_insert(now);
     }
-    let lasting = first_seen
+    let persistent_faults = first_seen
         .iter()
         .filter(|(_, since)| now - **since >= GRACE);
-    lasting
+    persistent_faults
         .take(FAULTS_MAX)
         .map(|(fault, _)| fault[..fault.floor_char_boundary(FAULT_BYTES_MAX)].to_owned())
         .collect()
@@ -191,9 +191,12 @@ mod tests {
         let mut seen = BTreeMap::new();
         let start = Instant::now();
         let fault = || BTreeSet::from(["down".to_owned()]);
-        assert!(lasting(&mut seen, fault(), start).is_empty());
-        assert_eq!(lasting(&mut seen, fault(), start + GRACE), ["down"]);
-        assert!(lasting(&mut seen, BTreeSet::new(), start + GRACE).is_empty());
-        assert!(lasting(&mut seen, fault(), start + 2 * GRACE).is_empty());
+        assert!(persistent_faults(&mut seen, fault(), start).is_empty());
+        assert_eq!(
+            persistent_faults(&mut seen, fault(), start + GRACE),
+            ["down"]
+        );
+        assert!(persistent_faults(&mut seen, BTreeSet::new(), start + GRACE).is_empty());
+        assert!(persistent_faults(&mut seen, fault(), start + 2 * GRACE).is_empty());
     }
 }

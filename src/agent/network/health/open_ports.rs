@@ -11,7 +11,7 @@ use swarmr_spec::service::Protocol;
 use swarmr_spec::{NodeId, Role};
 use swarmr_state::assignment::Assignment;
 
-use super::probes::{CONNECTIONS_AT_ONCE, Prober};
+use super::probes::{CONCURRENT_CONNECTIONS, Prober};
 
 /// The ports on which a node accepts connections from other machines.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -160,7 +160,8 @@ impl Prober {
         let probes = targets
             .into_iter()
             .map(|target| self.probe_remote_port(target, firewall));
-        let results = futures::stream::iter(Vec::from_iter(probes)).buffered(CONNECTIONS_AT_ONCE);
+        let results =
+            futures::stream::iter(Vec::from_iter(probes)).buffered(CONCURRENT_CONNECTIONS);
         results.filter_map(std::future::ready).collect().await
     }
 

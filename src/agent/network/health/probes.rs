@@ -20,7 +20,7 @@ use crate::network::progress::Progress;
 use crate::network_driver::NetworkDriver;
 
 const PROBE_BYTES: u16 = 64;
-pub(super) const CONNECTIONS_AT_ONCE: usize = 64;
+pub(super) const CONCURRENT_CONNECTIONS: usize = 64;
 
 /// Another node's address on one overlay.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -158,7 +158,7 @@ impl Prober {
         );
         let probe = |target| self.probe_port(target, assignment.has_policies);
         let probes: Vec<_> = targets.into_iter().map(probe).collect();
-        let results = futures::stream::iter(probes).buffered(CONNECTIONS_AT_ONCE);
+        let results = futures::stream::iter(probes).buffered(CONCURRENT_CONNECTIONS);
         results.filter_map(std::future::ready).collect().await
     }
 

@@ -12,7 +12,7 @@ use swarmr_state::assignment::{
 };
 
 use crate::network::desired::selectors::serving_members;
-use crate::network::desired::{serving_addresses, silence};
+use crate::network::desired::{peer_failure, serving_addresses};
 use crate::network::gossip_health::{Exclusions, PeerFailure};
 
 /// Services and selector services on one network.
@@ -71,23 +71,23 @@ struct Candidates {
 }
 
 impl Records {
-    pub(super) fn of(group: &Group<'_>, naming: Naming, out: &Exclusions) -> Self {
+    pub(super) fn of(group: &Group<'_>, naming: Naming, exclusions: &Exclusions) -> Self {
         let mut records = Self::default();
         let mut tasks: BTreeMap<String, Candidates> = BTreeMap::new();
         for selector in &group.selectors {
-            records.add_selector(selector, naming, out);
+            records.add_selector(selector, naming, exclusions);
         }
         for service in &group.services {
             let names = naming.names(&service.name, &service.namespace, &service.aliases);
-            let serving = serving_addresses(service, out);
+            let serving = serving_addresses(service, exclusions);
             records.add_service(service, &names, &serving);
             let serving: BTreeSet<Ipv4Addr> = serving.into_iter().collect();
             for endpoint in &service.endpoints {
                 let serves = serving.contains(&endpoint.address);
-                let is_unready = endpoint.serving && out.unready.contains(&endpoint.task);
+                let is_unready = endpoint.serving && exclusions.unready.contains(&endpoint.task);
                 let starts = (endpoint.starting || is_unready)
-                    && !out.dead.contains(&endpoint.task)
-                    && silence(endpoint, out) != Some(PeerFailure::Gone);
+                    && !exclusions.dead.contains(&endpoint.task)
+                    && peer_failure(endpoint, exclusions) != Some(PeerFailure::Gone);
                 let served_names = if serves { &names[..] } else { &[] };
                 for name in records.add_task(service, endpoint, served_names, naming) {
                     let candidates = tasks.entry(name.to_ascii_lowercase()).or_default();
@@ -139,8 +139,13 @@ impl Records {
     }
 
     /// Adds a selector service's records, which are those of a Kubernetes Service.
-    fn add_selector(&mut self, selector: &AssignedSelector, naming: Naming, out: &Exclusions) {
-        let members = serving_members(selector, None, out);
+    fn add_selector(
+        &mut self,
+        selector: &AssignedSelector,
+        naming: Naming,
+        exclusions: &Exclusions,
+    ) {
+        let members = serving_members(selector, None, exclusions);
         let addresses: Vec<Ipv4Addr> = members.iter().map(|it| it.address).collect();
         let vip = selector.address.as_ref();
         for name in naming.names(&selector.name, &selector.namespace, &selector.aliases) {
@@ -213,10 +218,10 @@ impl Records {
 
     /// Adds the records of standalone containers. They never override the name of a service or a
     /// task.
-    pub(super) fn add_standalone(&mut self, network: &AssignedNetwork, out: &Exclusions) {
+    pub(super) fn add_standalone(&mut self, network: &AssignedNetwork, exclusions: &Exclusions) {
         let mut standalone = Self::default();
         for (node, container) in &network.containers {
-            let is_gone = out.silent.get(node) == Some(&PeerFailure::Gone);
+            let is_gone = exclusions.silent.get(node) == Some(&PeerFailure::Gone);
             let Some(address) = container.address.filter(|_| !is_gone) else {
                 continue;
             };

@@ -13,13 +13,13 @@ use crate::fixture::WAIT;
 conformance!(
     an_engine_describes_itself,
     a_container_is_created_started_stopped_and_removed,
-    what_is_done_already_is_success,
-    a_name_is_given_once,
-    an_exit_code_is_seen,
-    what_ignores_its_stop_signal_is_killed,
-    what_is_not_there_is_said_to_be_absent,
+    repeated_operations_are_idempotent,
+    duplicate_container_name_is_rejected,
+    exit_code_is_reported,
+    container_ignoring_its_stop_signal_is_killed,
+    missing_objects_are_reported_as_absent,
     only_containers_of_the_cluster_are_listed,
-    events_tell_of_starts_ends_and_removals,
+    events_report_starts_exits_and_removals,
 );
 
 async fn an_engine_describes_itself(subject: &Subject) {
@@ -57,7 +57,7 @@ async fn a_container_is_created_started_stopped_and_removed(subject: &Subject) {
     assert_eq!(subject.runtime.inspect(&id).await.unwrap(), None);
 }
 
-async fn what_is_done_already_is_success(subject: &Subject) {
+async fn repeated_operations_are_idempotent(subject: &Subject) {
     let (_, _, id) = subject.started(subject.serve).await;
     subject.runtime.start(&id).await.unwrap();
     subject.remove(&id).await;
@@ -69,7 +69,7 @@ async fn what_is_done_already_is_success(subject: &Subject) {
     subject.remove(&id).await;
 }
 
-async fn a_name_is_given_once(subject: &Subject) {
+async fn duplicate_container_name_is_rejected(subject: &Subject) {
     let (_, want) = subject.want(subject.serve);
     let id = subject.runtime.create(&want).await.unwrap();
     let again = subject.runtime.create(&want).await.unwrap_err();
@@ -77,7 +77,7 @@ async fn a_name_is_given_once(subject: &Subject) {
     subject.runtime.remove(&id).await.unwrap();
 }
 
-async fn an_exit_code_is_seen(subject: &Subject) {
+async fn exit_code_is_reported(subject: &Subject) {
     let (_, _, id) = subject.started(subject.broken).await;
     let code = WAIT
         .eventually("it ends", async || match subject.phase(&id).await {
@@ -89,7 +89,7 @@ async fn an_exit_code_is_seen(subject: &Subject) {
     subject.runtime.remove(&id).await.unwrap();
 }
 
-async fn what_ignores_its_stop_signal_is_killed(subject: &Subject) {
+async fn container_ignoring_its_stop_signal_is_killed(subject: &Subject) {
     let (_, _, id) = subject.started(subject.stubborn).await;
     subject
         .runtime
@@ -104,7 +104,7 @@ async fn what_ignores_its_stop_signal_is_killed(subject: &Subject) {
     subject.runtime.remove(&id).await.unwrap();
 }
 
-async fn what_is_not_there_is_said_to_be_absent(subject: &Subject) {
+async fn missing_objects_are_reported_as_absent(subject: &Subject) {
     let runtime = &subject.runtime;
     assert_eq!(runtime.inspect("nobody").await.unwrap(), None);
     let absent = RuntimeError::NoSuchContainer(String::new());
@@ -158,7 +158,7 @@ async fn only_containers_of_the_cluster_are_listed(subject: &Subject) {
     subject.runtime.remove(&foreign).await.unwrap();
 }
 
-async fn events_tell_of_starts_ends_and_removals(subject: &Subject) {
+async fn events_report_starts_exits_and_removals(subject: &Subject) {
     let mut events = subject.runtime.watch(subject.cluster).await.unwrap();
     let (task, _, id) = subject.started(subject.serve).await;
     subject.remove(&id).await;
@@ -192,8 +192,8 @@ mod real {
         use swarmr_spec::device::DeviceMapping;
 
         let subject = Subject::docker().await;
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("fake0");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("fake0");
         let mode = Mode::from_bits_truncate(0o666);
         mknod(&path, SFlag::S_IFCHR, mode, makedev(1, 3)).unwrap();
         let given = DeviceMapping {
@@ -201,12 +201,12 @@ mod real {
             path_in_container: "/dev/given".to_owned(),
             cgroup_permissions: "rwm".to_owned(),
         };
-        let look = (
+        let workload = (
             engine::TOOLS,
             &["/bin/sh", "-c", "test -c /dev/given && echo x > /dev/given"][..],
         );
         for (devices, wanted) in [(vec![given], 0), (Vec::new(), 1)] {
-            let (_, mut want) = subject.want(look);
+            let (_, mut want) = subject.want(workload);
             want.devices = devices;
             let id = subject.runtime.create(&want).await.unwrap();
             subject.runtime.start(&id).await.unwrap();
@@ -222,9 +222,9 @@ mod real {
     }
 
     #[tokio::test]
-    async fn privileges_are_given_up_on_docker() {
+    async fn no_new_privileges_is_applied_on_docker() {
         let subject = Subject::docker().await;
-        let look = (
+        let workload = (
             engine::TOOLS,
             &[
                 "/bin/busybox",
@@ -235,7 +235,7 @@ mod real {
             ][..],
         );
         for (given_up, wanted) in [(true, 0), (false, 1)] {
-            let (_, mut want) = subject.want(look);
+            let (_, mut want) = subject.want(workload);
             let privileges = serde_json::json!({"NoNewPrivileges": given_up});
             want.spec.other.insert("Privileges".to_owned(), privileges);
             let id = subject.runtime.create(&want).await.unwrap();

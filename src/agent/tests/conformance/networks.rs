@@ -8,14 +8,14 @@ use swarmr_runtime::{DesiredEngineNetwork, RuntimeError};
 use super::subject::Subject;
 
 conformance!(
-    a_container_gets_the_addresses_that_it_asks_for,
-    a_network_is_made_once_and_removed_when_nobody_uses_it,
-    a_network_is_made_anew_for_other_settings,
-    a_subnet_that_is_taken_is_a_conflict_with_its_name,
-    a_container_cannot_be_created_on_a_network_that_is_not_there_and_started,
+    container_gets_its_requested_addresses,
+    network_is_created_once_and_removed_when_unused,
+    network_is_recreated_when_settings_change,
+    subnet_conflict_names_the_other_network,
+    container_cannot_start_on_a_missing_network,
 );
 
-async fn a_container_gets_the_addresses_that_it_asks_for(subject: &Subject) {
+async fn container_gets_its_requested_addresses(subject: &Subject) {
     let first = subject.network();
     let second = subject.network();
     let (_, mut want) = subject.want(subject.serve);
@@ -44,7 +44,7 @@ async fn a_container_gets_the_addresses_that_it_asks_for(subject: &Subject) {
     }
 }
 
-async fn a_network_is_made_once_and_removed_when_nobody_uses_it(subject: &Subject) {
+async fn network_is_created_once_and_removed_when_unused(subject: &Subject) {
     let network = subject.network();
     subject.runtime.ensure_network(&network).await.unwrap();
     subject.runtime.ensure_network(&network).await.unwrap();
@@ -84,7 +84,7 @@ async fn a_network_is_made_once_and_removed_when_nobody_uses_it(subject: &Subjec
     assert!(listed.is_empty());
 }
 
-async fn a_network_is_made_anew_for_other_settings(subject: &Subject) {
+async fn network_is_recreated_when_settings_change(subject: &Subject) {
     let network = subject.network();
     subject.runtime.ensure_network(&network).await.unwrap();
     let moved = DesiredEngineNetwork {
@@ -112,7 +112,7 @@ async fn a_network_is_made_anew_for_other_settings(subject: &Subject) {
     subject.runtime.remove_network(&moved.name).await.unwrap();
 }
 
-async fn a_subnet_that_is_taken_is_a_conflict_with_its_name(subject: &Subject) {
+async fn subnet_conflict_names_the_other_network(subject: &Subject) {
     let network = subject.network();
     subject.runtime.ensure_network(&network).await.unwrap();
     let other = DesiredEngineNetwork {
@@ -129,9 +129,7 @@ async fn a_subnet_that_is_taken_is_a_conflict_with_its_name(subject: &Subject) {
     subject.runtime.remove_network(&network.name).await.unwrap();
 }
 
-async fn a_container_cannot_be_created_on_a_network_that_is_not_there_and_started(
-    subject: &Subject,
-) {
+async fn container_cannot_start_on_a_missing_network(subject: &Subject) {
     let (_, mut want) = subject.want(subject.serve);
     want.networking = Networking::Overlays(vec![ContainerNetwork {
         engine_name: "swarmr-nowhere".to_owned(),

@@ -8,7 +8,7 @@ use super::Node;
 use crate::fixture::{WAIT, reaches};
 
 #[tokio::test]
-async fn a_new_agent_adopts_what_runs_without_any_manager() {
+async fn new_agent_adopts_running_containers_without_a_manager() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
@@ -31,7 +31,7 @@ async fn a_new_agent_adopts_what_runs_without_any_manager() {
 }
 
 #[tokio::test]
-async fn a_container_is_found_again_when_everything_on_disk_is_lost() {
+async fn container_is_adopted_after_local_state_is_lost() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
@@ -47,7 +47,7 @@ async fn a_container_is_found_again_when_everything_on_disk_is_lost() {
 }
 
 #[tokio::test]
-async fn a_container_that_died_while_no_agent_was_there_is_a_failure_and_is_not_run_again() {
+async fn container_that_died_while_the_agent_was_down_fails_without_restart() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
@@ -62,7 +62,7 @@ async fn a_container_that_died_while_no_agent_was_there_is_a_failure_and_is_not_
 }
 
 #[tokio::test]
-async fn containers_of_the_cluster_that_no_task_accounts_for_are_removed() {
+async fn orphaned_containers_are_removed() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
@@ -81,8 +81,7 @@ async fn containers_of_the_cluster_that_no_task_accounts_for_are_removed() {
 }
 
 #[tokio::test]
-async fn a_container_that_the_assignment_on_disk_does_not_name_is_kept_until_a_manager_has_spoken()
-{
+async fn unknown_container_is_kept_until_a_fresh_assignment_arrives() {
     let (mut node, first) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());

@@ -27,7 +27,7 @@ async fn the_format_level_is_reported_before_the_engine_responds() {
 }
 
 #[tokio::test]
-async fn a_call_that_hangs_holds_up_its_own_task_only() {
+async fn hung_engine_call_blocks_only_its_task() {
     let mut node = Node::new();
     let hanging: Vec<TaskId> = (0..12)
         .map(|_| {
@@ -65,7 +65,7 @@ async fn a_call_that_hangs_holds_up_its_own_task_only() {
 }
 
 #[tokio::test]
-async fn an_engine_that_goes_away_and_comes_back_with_its_containers_changes_nothing() {
+async fn tasks_survive_an_engine_outage_that_keeps_containers() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
@@ -89,7 +89,7 @@ async fn an_engine_that_goes_away_and_comes_back_with_its_containers_changes_not
 }
 
 #[tokio::test]
-async fn containers_that_die_with_their_engine_are_failures_when_it_is_back() {
+async fn containers_that_die_with_the_engine_fail_on_reconnect() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());

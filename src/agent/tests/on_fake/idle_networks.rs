@@ -49,7 +49,7 @@ async fn an_idle_network_stays_installed_for_the_next_task() {
 }
 
 #[tokio::test]
-async fn an_idle_network_goes_when_the_cluster_removes_it() {
+async fn idle_network_is_removed_when_the_cluster_deletes_it() {
     let (mut node, agent, _) = with_idle_network("back").await;
     agent.assign(node.fixture.assignment());
     WAIT.eventually("the network is removed", async || {

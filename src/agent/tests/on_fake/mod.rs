@@ -258,7 +258,7 @@ async fn a_network_that_leaves_the_assignment_is_removed_after_its_last_containe
 }
 
 #[tokio::test]
-async fn an_image_that_exits_at_once_is_a_failure_and_one_that_cannot_be_had_a_rejection() {
+async fn immediate_exit_fails_and_missing_image_rejects_the_task() {
     let mut node = Node::new();
     let states = [
         ("broken:1", TaskState::Failed, "task: non-zero exit (1)"),
@@ -291,7 +291,7 @@ async fn an_image_that_exits_at_once_is_a_failure_and_one_that_cannot_be_had_a_r
 }
 
 #[tokio::test]
-async fn a_spec_that_cannot_be_made_a_container_is_rejected_with_the_reason() {
+async fn invalid_container_spec_is_rejected_with_the_reason() {
     let mut node = Node::new();
     let service = node.fixture.service_of(swarmr_spec::ContainerSpec {
         image: "web:1".to_owned(),
@@ -336,7 +336,7 @@ async fn a_dead_container_is_out_of_this_nodes_tables_before_any_manager_knows()
 }
 
 #[tokio::test]
-async fn a_subnet_that_is_taken_here_holds_up_the_task_with_the_reason() {
+async fn local_subnet_conflict_blocks_the_task_with_the_reason() {
     let (mut node, task) = Node::with_task("web:1");
     node.engine.occupy("10.91.0.0/16".parse().unwrap());
     let agent = node.start();
@@ -375,7 +375,7 @@ async fn a_node_that_leaves_keeps_nothing_of_the_cluster() {
 }
 
 #[tokio::test]
-async fn hundreds_of_tasks_come_and_go() {
+async fn hundreds_of_tasks_start_and_are_removed() {
     let mut node = Node::new();
     let service = node.fixture.service("web:1", &[]);
     let tasks: Vec<TaskId> = (0..200).map(|_| node.fixture.task(service, &[])).collect();

@@ -98,7 +98,7 @@ async fn task_that_exits_before_listening_is_never_reported_running() {
 }
 
 #[tokio::test]
-async fn a_task_whose_application_never_listens_runs_all_the_same() {
+async fn task_that_never_listens_is_eventually_reported_running() {
     let (mut node, task) = publishing();
     node.engine.listen([]);
     let mut config = node.fixture.config(node.dir.path());

@@ -19,22 +19,22 @@ const KUBECONFIG: &str = "kubeconfig";
 
 /// An existing, empty directory that receives a client's files.
 pub(super) struct Bundle {
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Bundle {
-    pub(super) fn prepare(folder: PathBuf) -> Result<Self, Failure> {
-        let failed = |error: io::Error| cannot_write(&folder, &error);
+    pub(super) fn prepare(dir: PathBuf) -> Result<Self, Failure> {
+        let failed = |error: io::Error| cannot_write(&dir, &error);
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(&folder)
+            .create(&dir)
             .map_err(failed)?;
-        if fs::read_dir(&folder).map_err(failed)?.next().is_some() {
-            return Err(Failure::usage(format!("{} is not empty", folder.display()))
+        if fs::read_dir(&dir).map_err(failed)?.next().is_some() {
+            return Err(Failure::usage(format!("{} is not empty", dir.display()))
                 .next("Choose another directory with --output."));
         }
-        Ok(Self { folder })
+        Ok(Self { dir })
     }
 
     /// `address` is that of the Docker API, if it is on.
@@ -52,13 +52,13 @@ impl Bundle {
         let context = address
             .map(|address| context(&client.client.name, address, &parts))
             .transpose()
-            .map_err(|error| cannot_write(&self.folder, &error))?;
+            .map_err(|error| cannot_write(&self.dir, &error))?;
         let kubeconfig = kubeconfig.to_yaml();
         let files = parts
             .into_iter()
             .chain([(KUBECONFIG, kubeconfig.as_bytes())]);
         for (name, bytes) in files.chain(context.as_deref().map(|bytes| (CONTEXT, bytes))) {
-            let path = self.folder.join(name);
+            let path = self.dir.join(name);
             let written = OpenOptions::new()
                 .write(true)
                 .create_new(true)
@@ -71,7 +71,7 @@ impl Bundle {
     }
 
     fn absolute(&self) -> PathBuf {
-        std::path::absolute(&self.folder).unwrap_or_else(|_| self.folder.clone())
+        std::path::absolute(&self.dir).unwrap_or_else(|_| self.dir.clone())
     }
 
     pub(super) fn kubectl_instructions(&self) -> SafeText {
@@ -80,8 +80,8 @@ impl Bundle {
     }
 
     pub(super) fn docker_instructions(&self, name: &str, address: &str) -> SafeText {
-        let folder = self.absolute();
-        let folder = folder.display();
+        let dir = self.absolute();
+        let dir = dir.display();
         safe_format!(
             "docker context import {} {}/{}\n\
              docker --context {} service ls\n\n\
@@ -90,11 +90,11 @@ impl Bundle {
              export DOCKER_TLS_VERIFY=1\n\
              export DOCKER_CERT_PATH={}\n",
             name,
-            folder,
+            dir,
             CONTEXT,
             name,
             address,
-            folder
+            dir
         )
     }
 }

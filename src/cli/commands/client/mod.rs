@@ -55,7 +55,7 @@ pub(crate) struct CreateArgs {
     name: String,
     /// Role: viewer (read only), operator (run services, no host access) or admin (full access)
     #[arg(long, required_unless_present = "grant")]
-    role: Option<RoleWord>,
+    role: Option<RoleArg>,
     #[command(flatten)]
     grants: GrantFlags,
     /// Validity period of the certificate, such as 720h or 90d
@@ -71,18 +71,18 @@ pub(crate) struct CreateArgs {
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-pub(crate) enum RoleWord {
+pub(crate) enum RoleArg {
     Viewer,
     Operator,
     Admin,
 }
 
-impl From<RoleWord> for ClientRole {
-    fn from(word: RoleWord) -> Self {
+impl From<RoleArg> for ClientRole {
+    fn from(word: RoleArg) -> Self {
         match word {
-            RoleWord::Viewer => Self::Viewer,
-            RoleWord::Operator => Self::Operator,
-            RoleWord::Admin => Self::Admin,
+            RoleArg::Viewer => Self::Viewer,
+            RoleArg::Operator => Self::Operator,
+            RoleArg::Admin => Self::Admin,
         }
     }
 }
@@ -128,8 +128,8 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let host = host.or_else(|| remote?.names.first().cloned().filter(|_| !has_kubernetes));
     let server = kubeconfig::server(context, &swarm, host.as_deref()).await?;
     // Prepare the directory first, because the daemon returns the private key only once.
-    let folder = args.output.unwrap_or_else(|| PathBuf::from(&args.name));
-    let bundle = Bundle::prepare(folder)?;
+    let dir = args.output.unwrap_or_else(|| PathBuf::from(&args.name));
+    let bundle = Bundle::prepare(dir)?;
     let request = ClientCreate {
         name: args.name,
         role,
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_get_the_port_that_they_lack() {
+    fn default_port_is_added_to_addresses() {
         for (address, whole) in [
             ("a.example", "a.example:2376"),
             ("a.example:1", "a.example:1"),

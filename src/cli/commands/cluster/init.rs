@@ -12,7 +12,7 @@ use super::{LIFECYCLE_DEADLINE, get_swarm, lock};
 use crate::commands::values;
 use crate::connect::context::Context;
 use crate::connect::docker_context;
-use crate::connect::global::Global;
+use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
 use crate::host::check::Expected;
 use crate::host::launch;
@@ -129,8 +129,8 @@ pub(crate) async fn run(context: &Context, global: &Global, args: InitArgs) -> R
 
 async fn print_welcome(context: &Context, node: &str) -> Result<(), Failure> {
     let swarm = get_swarm(context).await?;
-    let joining = token::joining_through(context, &swarm, Role::Worker, node).await?;
-    context.print(&welcome(node, &joining, &swarm))?;
+    let join_info = token::join_info_for_node(context, &swarm, Role::Worker, node).await?;
+    context.print(&welcome(node, &join_info, &swarm))?;
     if swarm.spec.locks_managers() {
         let key = lock::current(context).await?;
         return context.print(&safe_format!("\n").then(&lock::instructions(&key)));
@@ -173,8 +173,8 @@ fn request(args: &InitArgs) -> Result<SwarmInit, Failure> {
     })
 }
 
-fn welcome(node: &str, joining: &JoinInfo, swarm: &Swarm) -> SafeText {
-    let port = joining
+fn welcome(node: &str, join_info: &JoinInfo, swarm: &Swarm) -> SafeText {
+    let port = join_info
         .addr
         .rsplit_once(':')
         .map_or("2377", |(_, port)| port);
@@ -195,7 +195,7 @@ fn welcome(node: &str, joining: &JoinInfo, swarm: &Swarm) -> SafeText {
         "Swarm initialized: current node ({}) is now a manager.\n\n",
         node
     );
-    text.push(&joining.instructions());
+    text.push(&join_info.instructions());
     text.push(&safe_format!(
         "{}\n\n\
          Ports to open between the nodes: {}/udp (all control traffic), \

@@ -9,7 +9,7 @@ use swarmr_client::target;
 use super::LIFECYCLE_DEADLINE;
 use super::init::AddressFlags;
 use crate::connect::context::Context;
-use crate::connect::global::Global;
+use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
 use crate::connect::{docker_context, input};
 use crate::host::check::Expected;

@@ -19,7 +19,7 @@ use swarmr_api_types::Swarm;
 use swarmr_client::target;
 
 use crate::connect::context::Context;
-use crate::connect::global::Global;
+use crate::connect::options::Global;
 use crate::output::failure::Failure;
 
 /// Deadline for joining or leaving a cluster, which takes a few round trips and an fsync on each

@@ -73,29 +73,29 @@ pub(crate) async fn run(context: &Context, args: TokenArgs) -> Result<(), Failur
     if args.quiet {
         return context.print(&format!("{}\n", token(&swarm, args.role)?));
     }
-    let joining = joining(context, &swarm, args.role).await?;
+    let join_info = join_info(context, &swarm, args.role).await?;
     if args.rotate {
         context.print(&safe_format!(
             "Successfully rotated {} join token.\n\n",
             args.role
         ))?;
     }
-    context.print(&joining.instructions())
+    context.print(&join_info.instructions())
 }
 
 /// Returns the token and address for joining through this manager.
-pub(super) async fn joining(
+pub(super) async fn join_info(
     context: &Context,
     swarm: &Swarm,
     role: Role,
 ) -> Result<JoinInfo, Failure> {
     let info = context.swarm_info().await?;
-    joining_through(context, swarm, role, &info.node_id).await
+    join_info_for_node(context, swarm, role, &info.node_id).await
 }
 
-/// Like [`joining`], for this manager's known node ID. It saves `GET /info`, which is slow because
+/// Like [`join_info`], for this manager's known node ID. It saves `GET /info`, which is slow because
 /// it queries the engine.
-pub(super) async fn joining_through(
+pub(super) async fn join_info_for_node(
     context: &Context,
     swarm: &Swarm,
     role: Role,

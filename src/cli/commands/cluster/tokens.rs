@@ -89,14 +89,14 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         lifetime: (args.expires > Nanos::ZERO).then_some(args.expires),
         uses: args.uses,
     };
-    let made: Token = context.client.post(&target(&PATH, &[]), &request).await?;
+    let created: Token = context.client.post(&target(&PATH, &[]), &request).await?;
     if args.quiet {
-        return context.print(&format!("{}\n", made.token));
+        return context.print(&format!("{}\n", created.token));
     }
     let info = context.swarm_info().await?;
     let here: Node = context.get(&["nodes", &info.node_id], &[]).await?;
     let addr = here.manager_status.map_or(info.node_addr, |it| it.addr);
-    context.print(&instructions(made.role, &made.token, &addr))
+    context.print(&instructions(created.role, &created.token, &addr))
 }
 
 async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {

@@ -20,15 +20,15 @@ pub(super) struct Contents(BTreeMap<String, SecretPayload>);
 impl Contents {
     pub(super) fn read(
         named: &[(String, String)],
-        folder: Option<&Path>,
+        dir: Option<&Path>,
         old: &Swarm,
     ) -> Result<Self, Failure> {
         let known: BTreeSet<&String> = old.secrets.iter().map(|it| &it.spec.name).collect();
         let mut files: BTreeMap<&String, PathBuf> = BTreeMap::new();
-        if let Some(folder) = folder {
-            let listed = fs::read_dir(folder);
-            listed.map_err(|error| Failure::error(format!("{}: {error}", folder.display())))?;
-            let there = known.iter().map(|name| (*name, folder.join(name)));
+        if let Some(dir) = dir {
+            let listed = fs::read_dir(dir);
+            listed.map_err(|error| Failure::error(format!("{}: {error}", dir.display())))?;
+            let there = known.iter().map(|name| (*name, dir.join(name)));
             files.extend(there.filter(|(_, file)| file.is_file()));
         }
         for (name, file) in named {
@@ -61,7 +61,7 @@ impl Contents {
     }
 
     /// Prompts for the missing secrets if there is a terminal. Returns whether any were entered.
-    pub(super) async fn ask(
+    pub(super) async fn prompt_for_missing(
         &mut self,
         context: &Context,
         missing: &BTreeSet<&str>,

@@ -25,7 +25,7 @@ pub(super) struct Importer<'a> {
 impl Importer<'_> {
     /// Creates the plan's objects, skipping services that are not `wanted`, and waits for the new
     /// services to converge.
-    pub(super) async fn make(
+    pub(super) async fn create_objects(
         &self,
         plan: &Plan,
         wanted: impl Fn(&str) -> bool,

@@ -93,16 +93,20 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
         here => here?,
     };
     let mut contents = Contents::read(&args.secret, args.secrets_dir.as_deref(), &old)?;
-    let mut wishes = ImportOptions {
+    let mut options = ImportOptions {
         contents: contents.names(),
         moved: named(&args.moves)?,
         keeps_subnets: args.keep_subnets,
         with_jobs: args.jobs,
     };
-    let mut plan = import::plan(&old, &here, &wishes);
-    if !args.dry_run && contents.ask(context, &plan.lacking()).await? {
-        wishes.contents = contents.names();
-        plan = import::plan(&old, &here, &wishes);
+    let mut plan = import::plan(&old, &here, &options);
+    if !args.dry_run
+        && contents
+            .prompt_for_missing(context, &plan.lacking())
+            .await?
+    {
+        options.contents = contents.names();
+        plan = import::plan(&old, &here, &options);
     }
     context.print(&SafeText::lines_of(
         plan.items.iter().flat_map(import::Item::lines),
@@ -117,7 +121,7 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
         // Fail early, because a partial move would separate services that belong together.
         lacking(&plan)?;
     }
-    let moves = import::moves(&old, &movable(&plan, &wishes.moved), plan.is_alongside);
+    let moves = import::moves(&old, &movable(&plan, &options.moved), plan.is_alongside);
     for step in &moves {
         context.print(&SafeText::lines_of(step.lines()))?;
     }
@@ -130,7 +134,8 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
             timeout: args.timeout,
         };
         let moved: BTreeSet<&str> = moves.iter().map(|it| it.service.as_str()).collect();
-        job.make(&plan, |service| !moved.contains(service)).await?;
+        job.create_objects(&plan, |service| !moved.contains(service))
+            .await?;
         if !moves.is_empty() {
             moving::move_all(&job, source.live("--move")?, &plan, &moves).await?;
         }
@@ -142,12 +147,12 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
 /// an interrupted import already created.
 fn movable(plan: &Plan, moved: &BTreeSet<String>) -> BTreeSet<String> {
     use swarmr_compose::import::{ImportAction, Kind};
-    let can_be = |it: &&import::Item| {
+    let is_movable = |it: &&import::Item| {
         it.kind == Kind::Service
             && moved.contains(&it.name)
             && matches!(it.fate, ImportAction::Made(_) | ImportAction::Stays(_))
     };
-    let found = plan.items.iter().filter(can_be);
+    let found = plan.items.iter().filter(is_movable);
     found.map(|it| it.name.clone()).collect()
 }
 

@@ -87,7 +87,7 @@ async fn start(job: &Importer<'_>, plan: &Plan, name: &str) -> Result<(), Failur
 /// Stops all tasks of a Docker Swarm service and waits for them to exit.
 async fn stop(old: &Context, name: &str, time_limit: Duration) -> Result<(), Failure> {
     let id = change(old, name, parked).await?;
-    until(old, &id, time_limit, "have not stopped", |tasks| {
+    wait_for_tasks(old, &id, time_limit, "have not stopped", |tasks| {
         !tasks.iter().any(Task::is_there)
     })
     .await
@@ -124,23 +124,23 @@ fn id_of(service: &Value) -> &str {
 }
 
 /// Polls until the service's tasks satisfy `fit`.
-async fn until(
+async fn wait_for_tasks(
     context: &Context,
     service: &str,
     time_limit: Duration,
-    otherwise: &str,
-    fit: impl Fn(&[Task]) -> bool,
+    timeout_message: &str,
+    predicate: impl Fn(&[Task]) -> bool,
 ) -> Result<(), Failure> {
     let started = Instant::now();
     loop {
         // Filter locally, because the API rejects a filter that names a removed service.
         let mut tasks: Vec<Task> = context.get(&["tasks"], &[]).await?;
         tasks.retain(|task| task.service_id == service);
-        if fit(&tasks) {
+        if predicate(&tasks) {
             return Ok(());
         }
         if started.elapsed() >= time_limit {
-            let message = format!("timed out: tasks of the service {otherwise}");
+            let message = format!("timed out: tasks of the service {timeout_message}");
             return Err(Failure::new(Exit::TimedOut, message));
         }
         tokio::time::sleep(POLL_PERIOD).await;
@@ -212,7 +212,7 @@ pub(super) async fn undo(
                     .client
                     .delete(&target(&["services", id], &[]))
                     .await?;
-                until(context, id, time_limit, "have not stopped", |tasks| {
+                wait_for_tasks(context, id, time_limit, "have not stopped", |tasks| {
                     !tasks.iter().any(Task::is_there)
                 })
                 .await?;
@@ -224,7 +224,7 @@ pub(super) async fn undo(
         let service: Value = old.get(&["services", &id], &[]).await?;
         let replicas = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64();
         let wanted = usize::try_from(replicas.unwrap_or(1)).unwrap_or(usize::MAX);
-        until(old, &id, time_limit, "are not running", |tasks| {
+        wait_for_tasks(old, &id, time_limit, "are not running", |tasks| {
             let running = tasks.iter().filter(|it| it.status.state == "running");
             running.count() >= wanted
         })

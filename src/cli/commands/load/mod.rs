@@ -120,14 +120,14 @@ fn missing(report: &LoadReport) -> impl Iterator<Item = String> {
 /// Refreshes the table forever. A failed request is displayed and does not end the loop.
 async fn watch(context: &Context, args: &TopArgs, mut report: LoadReport) -> Result<(), Failure> {
     let mut history = History::default();
-    let mut trouble = None;
+    let mut last_error = None;
     loop {
-        let text = render(args, &report, trouble.take(), &mut history);
+        let text = render(args, &report, last_error.take(), &mut history);
         context.print(&frame(&text, terminal::size()))?;
         sleep(REFRESH_INTERVAL).await;
         match fetch(context, &[]).await {
             Ok(newer) => report = newer,
-            Err(failure) => trouble = Some(failure.message),
+            Err(failure) => last_error = Some(failure.message),
         }
     }
 }
@@ -136,11 +136,11 @@ async fn watch(context: &Context, args: &TopArgs, mut report: LoadReport) -> Res
 fn render(
     args: &TopArgs,
     report: &LoadReport,
-    trouble: Option<SafeText>,
+    last_error: Option<SafeText>,
     history: &mut History,
 ) -> SafeText {
     let rows = rows(report, args.kind(), args.sort);
-    if trouble.is_none() {
+    if last_error.is_none() {
         history.note(&rows);
     }
     let bars: Vec<String> = if terminal::shows_bars() {
@@ -148,7 +148,7 @@ fn render(
     } else {
         Vec::new()
     };
-    SafeText::lines_of(trouble)
+    SafeText::lines_of(last_error)
         .then(&SafeText::lines_of(missing(report)))
         .then(&aligned(args.kind(), &rows, &bars))
 }
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_fits_and_leaves_nothing_of_the_one_before() {
+    fn frame_fits_and_clears_the_previous_frame() {
         let text = "one two\nthree\nfour\n";
         assert_eq!(frame(text, Some((2, 5))), "\x1b[H\x1b[Jone t\r\nthree");
         assert_eq!(frame(text, None).lines().count(), 3);

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_is_shown_as_it_is_as_it_was_and_by_its_tasks() {
+    fn service_stats_show_current_history_and_tasks() {
         let mut report = report();
         report.nodes.clear();
         let step = |cores, memory_bytes| Usage {

@@ -70,7 +70,9 @@ pub(super) fn aligned(kind: Kind, rows: &[Row<'_>], last: &[String]) -> SafeText
     let mut lines = vec![heading];
     lines.extend(rows.iter().map(line));
     if rows.iter().any(|row| row.traffic.is_some()) {
-        let cells = rows.iter().map(|row| route::figures(row.traffic.as_ref()));
+        let cells = rows
+            .iter()
+            .map(|row| route::traffic_cells(row.traffic.as_ref()));
         let headings = ["REQ/S", "ERRORS", "P50", "P99"].map(str::to_owned);
         for (line, cells) in lines.iter_mut().zip([headings].into_iter().chain(cells)) {
             line.push(&safe_format!("\t").then(&SafeText::join(cells, "\t")));
@@ -116,8 +118,8 @@ fn of_node(node: &NodeUsage) -> Row<'_> {
         name: &node.hostname,
         about: disk.map_or_else(unknown, |disk| {
             let used = bytes(Some(disk.used_bytes));
-            let there = bytes(Some(disk.total_bytes));
-            format!("{used} / {there}")
+            let total = bytes(Some(disk.total_bytes));
+            format!("{used} / {total}")
         }),
         usage: &load.usage,
         max_cores: load.cores_total.map(|cores| cores as f64),

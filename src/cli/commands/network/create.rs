@@ -117,8 +117,8 @@ fn ipam(args: &CreateArgs) -> Result<NetworkIpam, Failure> {
         .collect();
     let holder = |what: &str, address: &str| -> Result<usize, Failure> {
         let base = address.split('/').next().unwrap_or(address);
-        if let Some(place) = config.iter().position(|it| holds(&it.subnet, base)) {
-            return Ok(place);
+        if let Some(index) = config.iter().position(|it| holds(&it.subnet, base)) {
+            return Ok(index);
         }
         match config.len() {
             0 => Err(Failure::usage(format!("{what} {address} needs a --subnet"))),
@@ -139,14 +139,14 @@ fn ipam(args: &CreateArgs) -> Result<NetworkIpam, Failure> {
     for (name, address) in &args.aux_address {
         auxiliary.push((holder("--aux-address", address)?, name, address));
     }
-    for (place, what, address) in places {
+    for (index, what, address) in places {
         match what {
-            "gateway" => config[place].gateway = address,
-            _ => config[place].ip_range = address,
+            "gateway" => config[index].gateway = address,
+            _ => config[index].ip_range = address,
         }
     }
-    for (place, name, address) in auxiliary {
-        config[place]
+    for (index, name, address) in auxiliary {
+        config[index]
             .auxiliary_addresses
             .insert(name.clone(), address.clone());
     }

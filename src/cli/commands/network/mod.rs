@@ -127,7 +127,7 @@ async fn list(context: &Context, args: NetworkListArgs) -> Result<(), Failure> {
     context.print(&format::list(COLUMNS, &rows, args.list.wanted())?)
 }
 
-fn rows(mut networks: Vec<Network>, whole: bool) -> Vec<Data> {
+fn rows(mut networks: Vec<Network>, no_trunc: bool) -> Vec<Data> {
     networks.sort_by(|left, right| natural::compare(&left.name, &right.name));
     networks
         .iter()
@@ -138,7 +138,7 @@ fn rows(mut networks: Vec<Network>, whole: bool) -> Vec<Data> {
                 .flatten()
                 .map(|(key, value)| format!("{key}={value}"))
                 .collect();
-            let id = if whole {
+            let id = if no_trunc {
                 network.id.as_str()
             } else {
                 short_id(&network.id)

@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_update_changes_what_was_given_and_nothing_else() {
+    fn node_update_changes_only_the_given_fields() {
         let mut args = UpdateArgs {
             node: "h1".into(),
             availability: Some(Availability::Drain),

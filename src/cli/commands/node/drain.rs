@@ -146,7 +146,7 @@ pub(super) async fn set(
 /// rescheduled, because capacity may become available or the drain's deadline may stop them.
 async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure> {
     let name = context.node_name(name).await?;
-    let mut painter = ProgressRenderer::new(quiet);
+    let mut renderer = ProgressRenderer::new(quiet);
     // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
@@ -164,7 +164,7 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
                         ),
                     ));
                 };
-                painter.paint(&lines(&name, drain));
+                renderer.paint(&lines(&name, drain));
                 if drain.tasks.is_empty() {
                     return Ok(());
                 }

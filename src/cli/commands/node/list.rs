@@ -27,7 +27,7 @@ const COLUMNS: Columns = Columns {
 };
 
 /// The columns used while nodes run different versions of swarmr.
-const WHILE_VERSIONS_DIFFER: Columns = Columns {
+const MIXED_VERSION_COLUMNS: Columns = Columns {
     default: "{{.ID}} {{if .Self}}*{{else}} {{end}}\t{{.Hostname}}\t{{.Status}}\t\
         {{.Availability}}\t{{.ManagerStatus}}\t{{.EngineVersion}}\t{{.SwarmrVersion}}",
     ..COLUMNS
@@ -44,17 +44,19 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
         (info.node_id, root)
     };
     let columns = columns(&nodes);
-    let remarks = remarks(&nodes);
+    let status_messages = status_messages(&nodes);
     let rows = rows(nodes, &here, trust_root.as_deref());
     context.print(&format::list(columns, &rows, args.wanted())?)?;
     if !args.quiet && args.format.is_none() {
-        remarks.iter().for_each(|remark| context.say(remark));
+        status_messages
+            .iter()
+            .for_each(|remark| context.say(remark));
     }
     Ok(())
 }
 
 /// Returns the status messages of responding nodes, which are too long for the table.
-fn remarks(nodes: &[Node]) -> Vec<String> {
+fn status_messages(nodes: &[Node]) -> Vec<String> {
     let ready = nodes
         .iter()
         .filter(|node| word(&node.status.state) == "ready" || !conditions(node).is_empty());
@@ -71,7 +73,7 @@ fn columns(nodes: &[Node]) -> Columns {
     {
         COLUMNS
     } else {
-        WHILE_VERSIONS_DIFFER
+        MIXED_VERSION_COLUMNS
     }
 }
 
@@ -221,17 +223,17 @@ mod tests {
 
     #[test]
     fn the_state_of_certificates_is_compared_with_the_cluster() {
-        let told = |root| {
+        let tls_status = |root| {
             let rows = rows(cluster(), "", root);
-            let wanted = ListOptions {
+            let options = ListOptions {
                 format: Some("{{.TLSStatus}}"),
                 quiet: false,
             };
-            format::list(COLUMNS, &rows[..1], wanted).unwrap()
+            format::list(COLUMNS, &rows[..1], options).unwrap()
         };
-        assert_eq!(told(Some("PEM")), "Ready\n");
-        assert_eq!(told(Some("OTHER")), "Needs Rotation\n");
-        assert_eq!(told(None), "Unknown\n");
+        assert_eq!(tls_status(Some("PEM")), "Ready\n");
+        assert_eq!(tls_status(Some("OTHER")), "Needs Rotation\n");
+        assert_eq!(tls_status(None), "Unknown\n");
     }
 
     #[test]
@@ -240,7 +242,7 @@ mod tests {
         for node in &mut nodes {
             node.status.message = "two hosts share this node's identity".to_owned();
         }
-        let message = remarks(&nodes);
+        let message = status_messages(&nodes);
         assert_eq!(message[0], "h1: two hosts share this node's identity");
         assert_eq!(
             message.len(),

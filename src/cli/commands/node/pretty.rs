@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_shown_for_people() {
+    fn node_is_pretty_printed() {
         let shown = node(
             &serde_json::from_value(json!({
                 "ID": "d84zq49y3q1bkq6fne00uydd8",

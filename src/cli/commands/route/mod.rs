@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use swarmr_api_types::http_route::{CertificateState, RouteCa, RouteInfo, RouteTarget};
 use swarmr_spec::routing::parse_address;
 
-pub(crate) use self::show::{certificate, figures};
+pub(crate) use self::show::{certificate, traffic_cells};
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};

@@ -89,7 +89,7 @@ fn relative(at: Timestamp, now: Timestamp) -> String {
 }
 
 /// Formats the request rate, the error rate, and the median and 99th percentile of the latency.
-pub(crate) fn figures(traffic: Option<&Traffic>) -> [String; 4] {
+pub(crate) fn traffic_cells(traffic: Option<&Traffic>) -> [String; 4] {
     let with_unit = |value: Option<f64>, unit| {
         value.map_or_else(unknown, |it| format!("{}{unit}", number(Some(it))))
     };
@@ -144,7 +144,7 @@ fn write_target(text: &mut SafeText, target: &RouteTarget) {
     safe_writeln!(text, "Service:\t{}", service(target));
     safe_writeln!(text, " Definition:\t{}", target.route);
     if let Some(traffic) = &target.traffic {
-        let [rate, errors, median, p99] = figures(Some(traffic));
+        let [rate, errors, median, p99] = traffic_cells(Some(traffic));
         safe_writeln!(
             text,
             " Requests:\t{}/s, errors {}, p50 {}, p99 {}",

@@ -143,9 +143,11 @@ fn choose_container(
             container: status.container_id.clone(),
         }),
         _ => {
-            let why = status.map(|it| &it.reason).filter(|it| !it.is_empty());
-            let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
-            let message = format!("container {container} of {name} has not been created{why}");
+            let reason = status.map(|it| &it.reason).filter(|it| !it.is_empty());
+            let reason = reason
+                .map(|reason| format!(" ({reason})"))
+                .unwrap_or_default();
+            let message = format!("container {container} of {name} has not been created{reason}");
             let next = format!("See \"swarmr service ps --no-trunc {service}\".");
             Err(Failure::new(Exit::Conflict, message).next(next))
         }
@@ -210,17 +212,17 @@ fn is_running(task: &Task) -> bool {
 /// Returns an error that explains from the task's status why it cannot be reached.
 fn unreachable_task(service: &str, name: &str, task: &Task) -> Failure {
     let state = word(&task.status.state);
-    let why = match task.status.err.as_str() {
+    let reason = match task.status.err.as_str() {
         "" => &task.status.message,
         error => error,
     };
-    let why = match why {
+    let reason = match reason {
         "" => String::new(),
-        why => format!(" ({why})"),
+        reason => format!(" ({reason})"),
     };
     Failure::new(
         Exit::Conflict,
-        format!("no task of {service} can be reached: {name} is {state}{why}"),
+        format!("no task of {service} can be reached: {name} is {state}{reason}"),
     )
     .next(format!(
         "See \"swarmr service ps {service}\" and \"swarmr service explain {service}\"."

@@ -11,7 +11,7 @@ use swarmr_spec::{Timestamp, parse};
 
 use crate::commands::task_table::{self, Names, container_id};
 use crate::connect::context::Context;
-use crate::connect::global::long_namespace_option;
+use crate::connect::options::long_namespace_option;
 use crate::output::failure::{Exit, Failure};
 use crate::output::frames::{next_frame, write};
 use crate::output::{SafeText, escape_controls, short_id, word};

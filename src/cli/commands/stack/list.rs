@@ -32,14 +32,14 @@ pub(crate) struct StackListArgs {
 pub(super) async fn run(context: &Context, args: StackListArgs) -> Result<(), Failure> {
     let filters = filters(&[("label".to_owned(), NAMESPACE.to_owned())]).unwrap_or_default();
     let services: Vec<Service> = context.get(&["services"], &[("filters", &filters)]).await?;
-    let wanted = ListOptions {
+    let options = ListOptions {
         format: args.format.as_deref(),
         quiet: args.quiet,
     };
     context.print(&format::list(
         COLUMNS,
         &rows(&services, &context.scope),
-        wanted,
+        options,
     )?)
 }
 

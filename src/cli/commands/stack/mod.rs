@@ -93,7 +93,7 @@ async fn services_of(context: &Context, args: ServicesArgs) -> Result<(), Failur
     let query = [("status", "true"), ("filters", filters.as_str())];
     let services = task_table::services(context, &query).await?;
     if services.is_empty() {
-        context.say(&nothing(&args.stack));
+        context.say(&empty_stack_message(&args.stack));
         return Ok(());
     }
     context.print(&service::table(services, args.list.wanted())?)
@@ -104,13 +104,15 @@ async fn tasks_of(context: &Context, args: PsArgs) -> Result<(), Failure> {
         .await?
         .is_empty()
     {
-        return Err(Failure::new(Exit::NotFound, nothing(&args.stack))
-            .next("\"swarmr stack ls\" lists the stacks."));
+        return Err(
+            Failure::new(Exit::NotFound, empty_stack_message(&args.stack))
+                .next("\"swarmr stack ls\" lists the stacks."),
+        );
     }
     task_table::show(context, vec![label_of(&args.stack)], &args.list).await
 }
 
 /// Returns Docker's message for an empty stack.
-fn nothing(stack: &str) -> String {
+fn empty_stack_message(stack: &str) -> String {
     format!("Nothing found in stack: {stack}")
 }

@@ -12,7 +12,7 @@ use swarmr_client::deploy::{
 use swarmr_compose::stack_name;
 use swarmr_spec::{Nanos, parse};
 
-use super::nothing;
+use super::empty_stack_message;
 use crate::connect::context::{Context, filters};
 use crate::output::failure::Failure;
 
@@ -78,7 +78,7 @@ async fn remove(context: &Context, stack: &str, timeout: Option<Duration>) -> Re
         }
     }
     if journal.changes == 0 {
-        context.say(&nothing(stack));
+        context.say(&empty_stack_message(stack));
     }
     Failure::join(failures)
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::connect::context::Context;
 use crate::connect::docker_context;
-use crate::connect::global::Global;
+use crate::connect::options::Global;
 use crate::connect::options::{MachineFlags, hide_machine_flags_except};
 use crate::host::launch::unit::{self, UNIT, Units};
 use crate::output::failure::{Exit, Failure};

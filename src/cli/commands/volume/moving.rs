@@ -136,7 +136,7 @@ fn check_outcome(name: &str, outcome: &MoveOutcome) -> Result<(), Failure> {
 
 /// Shows the progress until the move has ended, and returns the volume as it is then.
 async fn follow(context: &Context, name: &str, quiet: bool) -> Result<Volume, Failure> {
-    let mut painter = ProgressRenderer::new(quiet);
+    let mut renderer = ProgressRenderer::new(quiet);
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
     let mut answered_at = tokio::time::Instant::now();
@@ -145,7 +145,7 @@ async fn follow(context: &Context, name: &str, quiet: bool) -> Result<Volume, Fa
             Ok(volume) => match &volume.moving {
                 Some(moving) => {
                     answered_at = tokio::time::Instant::now();
-                    painter.paint(&lines(name, moving));
+                    renderer.paint(&lines(name, moving));
                 }
                 None => return Ok(volume),
             },

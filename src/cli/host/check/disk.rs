@@ -38,7 +38,7 @@ mod tests {
     use crate::host::check::evaluate::Level;
 
     #[test]
-    fn a_disk_that_is_full_or_only_read_is_no_place_for_a_daemon() {
+    fn full_or_read_only_disk_fails_the_check() {
         let found = |free_mebibytes: u64, is_read_only| {
             let found = disk(&Disk {
                 purpose: "daemon state",

@@ -119,7 +119,7 @@ async fn membership(context: &Context) -> Option<SwarmInfo> {
 
 /// Has the nodes check their firewalls and probe each other. A worker checks only from itself.
 async fn reported_faults(context: &Context) -> Vec<String> {
-    let nodes = match examination::examine(context, false).await {
+    let nodes = match examination::run_doctor(context, false).await {
         Ok(examination) => examination.nodes,
         Err(failure) => return vec![format!("the nodes could not check it: {}", failure.message)],
     };
@@ -294,8 +294,8 @@ fn has_vxlan_device() -> bool {
 
 /// Describes the file system that contains `path`, or that will once it is created.
 fn disk(purpose: &'static str, path: &Path) -> Option<Disk> {
-    let there = path.ancestors().find(|folder| folder.exists())?;
-    let found = statvfs(there).ok()?;
+    let existing = path.ancestors().find(|dir| dir.exists())?;
+    let found = statvfs(existing).ok()?;
     Some(Disk {
         purpose,
         path: path.to_owned(),
@@ -323,7 +323,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernels_route_table_is_understood() {
+    fn kernel_route_table_is_parsed() {
         let table = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n\
             eth0\t00000000\t010200C0\t0003\t0\t0\t0\t00000000\t0\t0\t0\n\
             eth0\t000200C0\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n";
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_in_use_is_found_taken() {
+    fn port_in_use_is_detected() {
         let holder = UdpSocket::bind("127.0.0.1:0").unwrap();
         let number = holder.local_addr().unwrap().port();
         let taken = listen_port(&format!("127.0.0.1:{number}"));

@@ -12,7 +12,7 @@ use clap::Args;
 use swarmr_spec::network::Subnet;
 
 use crate::connect::context::Context;
-use crate::connect::global::Global;
+use crate::connect::options::Global;
 use crate::connect::options::{MachineFlags, hide_machine_flags_except};
 use crate::output::SafeText;
 use crate::output::failure::Failure;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::connect::global::Global;
+use crate::connect::options::Global;
 use crate::connect::options::{DEFAULT_ENGINE, DEFAULT_SOCKET, DEFAULT_STATE_DIR, MachineFlags};
 
 const DEFAULTS: [(&str, &str); 5] = [

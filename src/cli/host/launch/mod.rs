@@ -16,7 +16,7 @@ use self::daemon_options::DaemonOption;
 use self::unit::{UNIT, Units};
 use super::check::{self, Expected};
 use crate::connect::context::Context;
-use crate::connect::global::Global;
+use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
 use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, safe_format};

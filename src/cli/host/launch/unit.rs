@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{fs, io};
 
-use crate::connect::global::Global;
+use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
 use crate::output::failure::{Exit, Failure};
 

@@ -62,7 +62,7 @@ pub(super) fn position(state: &str) -> u64 {
     STATES
         .iter()
         .position(|known| *known == state)
-        .map_or(0, |place| place as u64 + 1)
+        .map_or(0, |index| index as u64 + 1)
 }
 
 /// Returns whether the wait is a normal part of an update and ends without intervention.

@@ -217,7 +217,7 @@ fn many_tasks_share_a_line() {
 }
 
 #[test]
-fn a_job_is_done_when_its_run_is() {
+fn job_converges_when_its_run_completes() {
     let job = |total, states: &[&str], state: &str, failed| Snapshot {
         goal: Goal::Completions(total),
         run: Some(RunView {

@@ -15,7 +15,7 @@ fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/import")
 }
 
-fn dockers() -> Swarm {
+fn docker_swarm() -> Swarm {
     let text = std::fs::read(folder().join("swarm.json")).unwrap();
     serde_json::from_slice(&text).unwrap()
 }
@@ -31,11 +31,11 @@ fn cluster(nodes: &[(&str, &str)]) -> Swarm {
     serde_json::from_value(json!({"Nodes": nodes})).unwrap()
 }
 
-fn elsewhere() -> Swarm {
+fn cluster_on_other_hosts() -> Swarm {
     cluster(&[("one", "198.51.100.1"), ("three", "198.51.100.3")])
 }
 
-fn same_machines() -> Swarm {
+fn cluster_on_same_hosts() -> Swarm {
     cluster(&[
         ("one", "192.0.2.1"),
         ("two", "192.0.2.2"),
@@ -43,18 +43,18 @@ fn same_machines() -> Swarm {
     ])
 }
 
-fn wishes(contents: &[&str], moved: &[&str]) -> ImportOptions {
+fn import_options(contents: &[&str], moved: &[&str]) -> ImportOptions {
     let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
     ImportOptions {
         contents: owned(contents).into_iter().collect(),
-        moved: chosen(&dockers(), &owned(moved)).unwrap(),
+        moved: chosen(&docker_swarm(), &owned(moved)).unwrap(),
         ..ImportOptions::default()
     }
 }
 
 /// Returns the cluster after the plan is executed. Every object gets a new ID, by which others
 /// refer to it.
-fn carried_out(plan: &Plan, here: Swarm) -> Swarm {
+fn apply_plan(plan: &Plan, here: Swarm) -> Swarm {
     let mut value = serde_json::to_value(here).unwrap();
     for (number, item) in plan.items.iter().enumerate() {
         let ImportAction::Made(body) = &item.fate else {
@@ -103,7 +103,7 @@ fn compare(golden: &str, actual: &str) {
 }
 
 /// Formats the plan and the requests that it results in.
-fn shown(plan: &Plan) -> String {
+fn render_plan(plan: &Plan) -> String {
     let mut text = format!("{plan}---\n");
     for item in &plan.items {
         if let ImportAction::Made(body) = &item.fate {
@@ -114,48 +114,56 @@ fn shown(plan: &Plan) -> String {
 }
 
 #[test]
-fn an_import_into_other_machines_makes_all_that_swarmr_can_have() {
-    let plan = plan(&dockers(), &elsewhere(), &wishes(&["shop_key"], &[]));
+fn import_on_other_hosts_creates_all_supported_objects() {
+    let plan = plan(
+        &docker_swarm(),
+        &cluster_on_other_hosts(),
+        &import_options(&["shop_key"], &[]),
+    );
     assert!(!plan.is_alongside);
-    compare("elsewhere", &shown(&plan));
+    compare("elsewhere", &render_plan(&plan));
 }
 
 #[test]
 fn services_with_unavailable_secrets_are_named() {
-    let plan = plan(&dockers(), &elsewhere(), &wishes(&[], &[]));
+    let plan = plan(
+        &docker_swarm(),
+        &cluster_on_other_hosts(),
+        &import_options(&[], &[]),
+    );
     let lacking: Vec<&str> = plan.lacking().into_iter().collect();
     assert_eq!(lacking, ["shop_key", "token"]);
     compare("lacking", &plan.to_string());
 }
 
 #[test]
-fn on_the_same_machines_services_go_over_one_by_one() {
-    let old = dockers();
-    let here = same_machines();
-    let wishes = wishes(&["shop_key"], &["shop", "agent"]);
-    let plan = plan(&old, &here, &wishes);
+fn import_on_the_same_hosts_moves_services_one_by_one() {
+    let old = docker_swarm();
+    let here = cluster_on_same_hosts();
+    let import_options = import_options(&["shop_key"], &["shop", "agent"]);
+    let plan = plan(&old, &here, &import_options);
     assert!(plan.is_alongside);
-    let told = |services: &BTreeSet<String>| -> String {
+    let format_services = |services: &BTreeSet<String>| -> String {
         let moves = moves(&old, services, true);
         moves.iter().map(ToString::to_string).collect()
     };
-    let all = told(&wishes.moved);
-    let one = told(&["shop_web".to_owned()].into());
+    let all = format_services(&import_options.moved);
+    let one = format_services(&["shop_web".to_owned()].into());
     compare("alongside", &format!("{plan}---\n{all}---\n{one}"));
 }
 
 #[test]
 fn a_second_import_changes_nothing() {
     for (here, moved) in [
-        (elsewhere(), &[][..]),
-        (same_machines(), &["shop", "agent"]),
+        (cluster_on_other_hosts(), &[][..]),
+        (cluster_on_same_hosts(), &["shop", "agent"]),
     ] {
-        let mut wishes = wishes(&["shop_key", "token"], moved);
-        wishes.with_jobs = true;
-        let first = plan(&dockers(), &here, &wishes);
+        let mut import_options = import_options(&["shop_key", "token"], moved);
+        import_options.with_jobs = true;
+        let first = plan(&docker_swarm(), &here, &import_options);
         assert!(first.changes() > 5, "{first}");
-        let here = carried_out(&first, here);
-        let second = plan(&dockers(), &here, &wishes);
+        let here = apply_plan(&first, here);
+        let second = plan(&docker_swarm(), &here, &import_options);
         assert_eq!(second.changes(), 0, "{second}");
         let output = second.to_string();
         assert!(!output.contains("although Docker's differs"), "{output}");
@@ -163,7 +171,7 @@ fn a_second_import_changes_nothing() {
 }
 
 #[test]
-fn networks_with_the_same_addresses_cannot_be_on_the_same_machines() {
+fn overlapping_subnets_cannot_share_hosts() {
     let network = |subnet: &str| {
         let network =
             json!({"Name": "n", "Scope": "swarm", "IPAM": {"Config": [{"Subnet": subnet}]}});
@@ -180,9 +188,9 @@ fn networks_with_the_same_addresses_cannot_be_on_the_same_machines() {
         ),
         ("10.64.0.0/20", None),
     ] {
-        for mut here in [same_machines(), elsewhere()] {
+        for mut here in [cluster_on_same_hosts(), cluster_on_other_hosts()] {
             here.networks.push(network(subnet));
-            let plan = plan(&dockers(), &here, &wishes(&[], &[]));
+            let plan = plan(&docker_swarm(), &here, &import_options(&[], &[]));
             let output = plan.overlap.unwrap_or_default();
             match overlap.filter(|_| plan.is_alongside) {
                 Some(overlap) => assert!(output.contains(overlap), "{subnet}: {output}"),
@@ -194,13 +202,13 @@ fn networks_with_the_same_addresses_cannot_be_on_the_same_machines() {
 
 #[test]
 fn subnets_are_kept_unless_in_use() {
-    let mut wishes = wishes(&[], &[]);
-    wishes.keeps_subnets = true;
-    let mut here = elsewhere();
+    let mut import_options = import_options(&[], &[]);
+    import_options.keeps_subnets = true;
+    let mut here = cluster_on_other_hosts();
     let taken =
         json!({"Name": "n", "Scope": "swarm", "IPAM": {"Config": [{"Subnet": "172.30.0.0/20"}]}});
     here.networks.push(serde_json::from_value(taken).unwrap());
-    let output = plan(&dockers(), &here, &wishes).to_string();
+    let output = plan(&docker_swarm(), &here, &import_options).to_string();
     assert!(!output.contains("10.0.1.0/24"), "{output}");
     assert!(
         output.contains("the subnet 172.30.0.0/16, which overlaps a network of this cluster"),
@@ -210,8 +218,12 @@ fn subnets_are_kept_unless_in_use() {
 
 #[test]
 fn moving_one_service_imports_only_that_one() {
-    for here in [elsewhere(), same_machines()] {
-        let plan = plan(&dockers(), &here, &wishes(&["shop_key"], &["shop_web"]));
+    for here in [cluster_on_other_hosts(), cluster_on_same_hosts()] {
+        let plan = plan(
+            &docker_swarm(),
+            &here,
+            &import_options(&["shop_key"], &["shop_web"]),
+        );
         let services = plan.items.iter().filter(|it| it.kind == Kind::Service);
         let made = services.filter(|it| matches!(it.fate, ImportAction::Made(_)));
         let made: Vec<&str> = made.map(|it| it.name.as_str()).collect();
@@ -221,14 +233,17 @@ fn moving_one_service_imports_only_that_one() {
 
 #[test]
 fn differences_are_reported_and_left_unchanged() {
-    let wishes = wishes(&["shop_key"], &[]);
-    let mut old = dockers();
-    let here = carried_out(&plan(&old, &elsewhere(), &wishes), elsewhere());
+    let import_options = import_options(&["shop_key"], &[]);
+    let mut old = docker_swarm();
+    let here = apply_plan(
+        &plan(&old, &cluster_on_other_hosts(), &import_options),
+        cluster_on_other_hosts(),
+    );
     let mut services = old.services.iter_mut();
     let web = services.find(|it| it.spec.name == "shop_web").unwrap();
     web.spec.task_template.container_spec.user = "nobody".to_owned();
     old.configs[0].spec.data = "Yg==".to_owned();
-    let again = plan(&old, &here, &wishes);
+    let again = plan(&old, &here, &import_options);
     assert_eq!(again.changes(), 0, "{again}");
     let output = again.to_string();
     for line in [
@@ -242,7 +257,7 @@ fn differences_are_reported_and_left_unchanged() {
 
 #[test]
 fn moved_service_has_no_tasks_and_can_move_back() {
-    let old = dockers();
+    let old = docker_swarm();
     for name in ["shop_web", "agent"] {
         let spec = serde_json::to_value(&old.service(name).unwrap().spec).unwrap();
         let left = parked(&spec).unwrap();
@@ -259,21 +274,21 @@ fn moved_service_has_no_tasks_and_can_move_back() {
 
 #[test]
 fn interrupted_import_resumes() {
-    let wishes = wishes(&["shop_key"], &["shop_web"]);
-    let mut old = dockers();
-    let here = same_machines();
-    let here = carried_out(&plan(&old, &here, &wishes), here);
+    let import_options = import_options(&["shop_key"], &["shop_web"]);
+    let mut old = docker_swarm();
+    let here = cluster_on_same_hosts();
+    let here = apply_plan(&plan(&old, &here, &import_options), here);
     // The service was created in swarmr, but has not been stopped in Docker yet.
-    assert_eq!(moves(&old, &wishes.moved, true).len(), 1);
+    assert_eq!(moves(&old, &import_options.moved, true).len(), 1);
     let mut services = old.services.iter_mut();
     let web = services.find(|it| it.spec.name == "shop_web").unwrap();
     let left = parked(&serde_json::to_value(&web.spec).unwrap()).unwrap();
     web.spec = serde_json::from_value(left).unwrap();
-    assert_eq!(moves(&old, &wishes.moved, true), []);
-    let done = plan(&old, &here, &wishes).to_string();
+    assert_eq!(moves(&old, &import_options.moved, true), []);
+    let done = plan(&old, &here, &import_options).to_string();
     assert!(done.contains("= service shop_web: already moved"), "{done}");
     // If a user removes it from swarmr, it is imported again with its original scale.
-    let again = plan(&old, &same_machines(), &wishes);
+    let again = plan(&old, &cluster_on_same_hosts(), &import_options);
     let mut items = again.items.iter();
     let ImportAction::Made(body) = &items.find(|it| it.name == "shop_web").unwrap().fate else {
         panic!("{again}");
@@ -283,12 +298,12 @@ fn interrupted_import_resumes() {
 }
 
 #[test]
-fn names_that_mean_nothing_are_refused() {
-    let unknown = chosen(&dockers(), &["shop".to_owned(), "shap".to_owned()]);
+fn unknown_names_are_refused() {
+    let unknown = chosen(&docker_swarm(), &["shop".to_owned(), "shap".to_owned()]);
     assert_eq!(
         unknown,
         Err("Docker Swarm has no service or stack shap".to_owned())
     );
-    let shop: BTreeSet<String> = chosen(&dockers(), &["shop".to_owned()]).unwrap();
+    let shop: BTreeSet<String> = chosen(&docker_swarm(), &["shop".to_owned()]).unwrap();
     assert_eq!(shop, ["shop_db".to_owned(), "shop_web".to_owned()].into());
 }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use swarmr_compose as stack;
 use swarmr_compose::Content;
 
-use super::{render_findings, request, settle};
+use super::{render_findings, request, run_with_files};
 
 pub(super) const SERVICE: &str = "services:\n  a:\n    image: a\n    ";
 const CONTAINER: &str = "/0/TaskTemplate/ContainerSpec";
@@ -19,7 +19,7 @@ pub(super) fn load<T: AsRef<[u8]>>(files: &[(&str, T)], shell: &[(&str, &str)]) 
             Content::Bytes(text.as_ref().to_vec())
         })
     };
-    match settle(&request(&[files[0].0], shell), read, stack::convert) {
+    match run_with_files(&request(&[files[0].0], shell), read, stack::convert) {
         Ok((stack, findings)) => (json!(stack.services), render_findings(&findings)),
         Err(findings) => (Value::Null, render_findings(&findings)),
     }

@@ -6,16 +6,16 @@ use swarmr_compose::{Request, Stack, StackFile, StackNetwork};
 use swarmr_spec::{NetworkSpec, ServiceSpec};
 use test_support::golden_file;
 
-use super::{folder, read, render_findings, request, settle};
+use super::{folder, read, render_findings, request, run_with_files};
 
 /// The result of loading the files: the findings, the merged file and the objects.
 fn shown(request: &Request) -> String {
-    let objects = settle(request, read, stack::convert);
+    let objects = run_with_files(request, read, stack::convert);
     let (objects, findings) = match objects {
         Ok((made, findings)) => (json_of(&made), findings),
         Err(findings) => (Value::Null, findings),
     };
-    let file = settle(request, read, stack::compose)
+    let file = run_with_files(request, read, stack::compose)
         .map_or_else(|findings| render_findings(&findings), |(file, _)| file);
     format!(
         "{}---\n{file}---\n{objects:#}\n",
@@ -42,19 +42,19 @@ fn compare(golden: &str, request: &Request) {
 }
 
 #[test]
-fn files_of_dockers_schema() {
+fn docker_schema_files_convert() {
     compare("docker", &request(&["docker.yml"], &[]));
 }
 
 #[test]
-fn files_of_production() {
+fn production_files_convert() {
     let variables = [("DOMAIN", "example.com"), ("EMAIL", "a@example.com")];
     compare("proxy", &request(&["proxy.yml"], &variables));
     compare("monitoring", &request(&["monitoring.yml"], &[]));
 }
 
 #[test]
-fn a_file_over_another() {
+fn override_file_is_merged() {
     compare(
         "layers",
         &request(&["layers.yml", "layers.prod.yml"], &[("TAG", "7")]),
@@ -62,7 +62,7 @@ fn a_file_over_another() {
 }
 
 #[test]
-fn files_of_todays_specification() {
+fn compose_specification_files_convert() {
     let mut request = request(&["today.yml"], &[]);
     request.env_files = vec!["today.env".to_owned()];
     request.profiles.insert("debug".to_owned());
@@ -76,10 +76,11 @@ fn single_host_files_warn_about_ignored_settings() {
 
 /// `docker.recorded.json` is what Docker's own client (28.2) sends for `docker.yml`.
 #[test]
-fn dockers_own_client_makes_the_same_of_a_file() {
+fn conversion_matches_the_docker_cli() {
     let recorded = std::fs::read(folder().join("docker.recorded.json")).unwrap();
     let mut recorded: Value = serde_json::from_slice(&recorded).unwrap();
-    let (stack, findings) = settle(&request(&["docker.yml"], &[]), read, stack::convert).unwrap();
+    let (stack, findings) =
+        run_with_files(&request(&["docker.yml"], &[]), read, stack::convert).unwrap();
     assert_eq!(render_findings(&findings), "");
 
     let mut services = recorded["services"].take();
@@ -131,7 +132,7 @@ fn dockers_own_client_makes_the_same_of_a_file() {
 
 /// The output of `stack config` converts to the same stack.
 #[test]
-fn the_one_file_reads_as_all_of_them() {
+fn merged_file_converts_like_its_sources() {
     let variables = [
         ("DOMAIN", "example.com"),
         ("EMAIL", "a@example.com"),
@@ -145,15 +146,20 @@ fn the_one_file_reads_as_all_of_them() {
         &["machine.yml"],
     ] {
         let mut first = request(files, &variables);
-        let (stack, _) = settle(&first, read, stack::convert).unwrap();
-        let (file, _) = settle(&first, read, stack::compose).unwrap();
+        let (stack, _) = run_with_files(&first, read, stack::convert).unwrap();
+        let (file, _) = run_with_files(&first, read, stack::compose).unwrap();
         first.files = vec!["printed.yml".to_owned()];
         let read_again = |path: &str| match path {
             "printed.yml" => stack::Content::Bytes(file.clone().into_bytes()),
             path => read(path),
         };
-        let (again, _) = settle(&first, read_again, stack::convert).unwrap();
+        let (again, _) = run_with_files(&first, read_again, stack::convert).unwrap();
         assert_eq!(stack, again, "{files:?}");
-        assert_eq!(settle(&first, read_again, stack::compose).unwrap().0, file);
+        assert_eq!(
+            run_with_files(&first, read_again, stack::compose)
+                .unwrap()
+                .0,
+            file
+        );
     }
 }

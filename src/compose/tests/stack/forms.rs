@@ -5,7 +5,7 @@ use swarmr_compose as stack;
 use swarmr_compose::Content;
 
 use super::compatibility::{SERVICE, at, load};
-use super::{render_findings, request, settle};
+use super::{render_findings, request, run_with_files};
 
 const FILES: &str = "secrets: {k: {content: k}, l: {content: l}}";
 
@@ -281,7 +281,7 @@ fn printed_file_is_portable() {
         };
         let mut request = request(&["c.yml"], &[("N", "3")]);
         request.expands = expands;
-        let (text, _) = settle(&request, read, stack::compose)
+        let (text, _) = run_with_files(&request, read, stack::compose)
             .unwrap_or_else(|it| panic!("{}", render_findings(&it)));
         assert!(text.contains(printed), "{keys}: {text}");
     }

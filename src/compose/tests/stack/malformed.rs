@@ -3,7 +3,7 @@
 use swarmr_compose as stack;
 use swarmr_compose::{Content, Files, Outcome};
 
-use super::{read, render_findings, request, settle};
+use super::{read, render_findings, request, run_with_files};
 
 /// The errors and warnings for a file with this content.
 fn findings_of(text: &str) -> String {
@@ -12,7 +12,7 @@ fn findings_of(text: &str) -> String {
         "/app/c.yml" => Content::Bytes(text.as_bytes().to_vec()),
         path => read(path),
     };
-    match settle(&request(&["c.yml"], &[]), from, stack::convert) {
+    match run_with_files(&request(&["c.yml"], &[]), from, stack::convert) {
         Ok((_, findings)) | Err(findings) => render_findings(&findings),
     }
 }
@@ -272,7 +272,7 @@ fn every_error_has_its_line_and_the_allowed_values() {
 #[test]
 fn binary_or_missing_files_are_reported() {
     let from = |content: &Content| {
-        let answer = settle(
+        let outcome = run_with_files(
             &request(&["c.yml"], &[]),
             |path| {
                 if path == "c.yml" {
@@ -283,7 +283,7 @@ fn binary_or_missing_files_are_reported() {
             },
             stack::convert,
         );
-        render_findings(&answer.unwrap_err())
+        render_findings(&outcome.unwrap_err())
     };
     let binary = Content::Bytes(b"services:\n  a: \xff\n".to_vec());
     assert!(from(&binary).contains("c.yml:2: the file is not UTF-8 text"));
@@ -334,13 +334,13 @@ fn service_from_the_including_file_is_reported() {
         panic!("endless references were accepted");
     };
     let output = render_findings(&findings);
-    let circle = "cycle between files: /app/a.yml, /app/b.yml, /app/a.yml";
-    assert!(output.contains(circle), "{output}");
+    let cycle = "cycle between files: /app/a.yml, /app/b.yml, /app/a.yml";
+    assert!(output.contains(cycle), "{output}");
 }
 
 #[test]
 fn excessive_variable_expansion_is_reported() {
-    let much = "x".repeat(1_000_000);
+    let large_value = "x".repeat(1_000_000);
     let text = format!(
         "services: {{a: {{image: a, command: [{}]}}}}\n",
         "$MUCH, ".repeat(100)
@@ -349,7 +349,7 @@ fn excessive_variable_expansion_is_reported() {
         "c.yml" => Content::Bytes(text.clone().into()),
         _ => Content::Missing,
     };
-    let request = request(&["c.yml"], &[("MUCH", &much)]);
-    let findings = settle(&request, read, stack::convert).unwrap_err();
+    let request = request(&["c.yml"], &[("MUCH", &large_value)]);
+    let findings = run_with_files(&request, read, stack::convert).unwrap_err();
     assert!(render_findings(&findings).contains("too long after interpolation"));
 }

@@ -42,7 +42,7 @@ fn request(files: &[&str], variables: &[(&str, &str)]) -> Request {
 }
 
 /// Asks again until everything was read that is wanted.
-fn settle<T>(
+fn run_with_files<T>(
     request: &Request,
     read: impl Fn(&str) -> Content,
     ask: impl Fn(&Request, &Files) -> Outcome<T>,

@@ -6,7 +6,7 @@ use swarmr_spec::ServiceSpec;
 
 use super::compatibility::load;
 use super::routes::convert;
-use super::{request, settle};
+use super::{request, run_with_files};
 
 const POD: &str = "
 services:
@@ -387,7 +387,7 @@ fn the_printed_file_converts_to_the_same_stack() {
                 Content::Bytes(file.into())
             }
         };
-        let (printed, _) = settle(&request(&["0"], &[]), read, stack::compose).unwrap();
+        let (printed, _) = run_with_files(&request(&["0"], &[]), read, stack::compose).unwrap();
         assert_eq!(convert(&[&printed]), convert(&[file]), "{printed}");
     }
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use swarmr_compose as stack;
 use swarmr_compose::Content;
 
-use super::{read, request, settle};
+use super::{read, request, run_with_files};
 
 /// Lines such as files are made of, put together at random.
 fn lines() -> impl Strategy<Value = String> {
@@ -86,7 +86,7 @@ fn lines() -> impl Strategy<Value = String> {
     prop::collection::vec(line, 0..12).prop_map(|lines| lines.concat())
 }
 
-fn ends(text: &str) {
+fn assert_terminates(text: &str) {
     let from = |path: &str| {
         if path.ends_with("c.yml") {
             Content::Bytes(text.as_bytes().to_vec())
@@ -95,27 +95,27 @@ fn ends(text: &str) {
         }
     };
     let request = request(&["c.yml"], &[]);
-    let made = settle(&request, from, stack::convert);
-    let one = settle(&request, from, stack::compose);
+    let made = run_with_files(&request, from, stack::convert);
+    let one = run_with_files(&request, from, stack::compose);
     // What makes objects makes a file, too.
     assert!(made.is_err() || one.is_ok(), "{text}");
 }
 
 proptest! {
     #[test]
-    fn any_text_has_an_answer(text in "\\PC*|[a-z:\\- \\n\\[\\]{}&*!|>'\"#$]{0,60}") {
-        ends(&text);
+    fn arbitrary_text_does_not_panic(text in "\\PC*|[a-z:\\- \\n\\[\\]{}&*!|>'\"#$]{0,60}") {
+        assert_terminates(&text);
     }
 
     #[test]
-    fn any_file_has_an_answer(text in lines()) {
-        ends(&text);
+    fn arbitrary_file_does_not_panic(text in lines()) {
+        assert_terminates(&text);
     }
 
     /// A service with arbitrary content.
     #[test]
-    fn any_service_has_an_answer(text in lines()) {
+    fn arbitrary_service_does_not_panic(text in lines()) {
         let inner: String = text.lines().map(|line| format!("    {line}\n")).collect();
-        ends(&format!("services:\n  web:\n    image: a\n{inner}"));
+        assert_terminates(&format!("services:\n  web:\n    image: a\n{inner}"));
     }
 }

@@ -6,7 +6,7 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::StepUnit;
 
 use super::compatibility::{SERVICE, load};
-use super::{request, settle};
+use super::{request, run_with_files};
 
 const SITE: &str = "
 services:
@@ -54,7 +54,7 @@ pub(super) fn convert(texts: &[&str]) -> Stack {
     };
     let read = |path: &str| read(path).unwrap_or(Content::Missing);
     let request = request(&names[..texts.len()], &[]);
-    let (stack, findings) = settle(&request, read, stack::convert).unwrap();
+    let (stack, findings) = run_with_files(&request, read, stack::convert).unwrap();
     assert!(findings.is_empty(), "{findings:?}");
     stack
 }
@@ -91,7 +91,7 @@ fn the_printed_file_and_the_stored_spec_keep_the_routes() {
         "c.yml" => Content::Bytes(SITE.into()),
         _ => Content::Missing,
     };
-    let (printed, _) = settle(&request(&["c.yml"], &[]), read, stack::compose).unwrap();
+    let (printed, _) = run_with_files(&request(&["c.yml"], &[]), read, stack::compose).unwrap();
     let original = convert(&[SITE]);
     assert_eq!(convert(&[&printed]), original);
     let web = &original.services[0];

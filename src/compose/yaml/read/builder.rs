@@ -250,7 +250,7 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    pub(super) fn refused(&self, error: &ScanError, text: &str) -> ReadError {
+    pub(super) fn scan_error(&self, error: &ScanError, text: &str) -> ReadError {
         let line = error.marker().line().max(1);
         let written = text.lines().nth(line - 1).unwrap_or_default();
         let mut message = error.info();

@@ -61,7 +61,7 @@ pub(crate) fn documents(
     for event in events(text) {
         match event {
             Ok((event, span)) => builder.take(event, &span)?,
-            Err(error) => return Err(builder.refused(&error, text)),
+            Err(error) => return Err(builder.scan_error(&error, text)),
         }
     }
     builder
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn scalars_stay_what_they_were_written_as() {
+    fn scalars_keep_their_source_text() {
         let node = tree("a: 0440\nb: yes\nc: 1.0\nd: \"null\"\ne: ~\nf:\n").unwrap();
         let texts = ["a", "b", "c", "d", "e", "f"].map(|key| node.get(key).unwrap().as_text());
         assert_eq!(
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn aliases_repeat_and_merges_fill_in() {
+    fn aliases_and_merge_keys_are_expanded() {
         let text = "x: &x {a: 1, b: 2}\ny: &y {b: 3, c: 4}\nz:\n  <<: [*x, *y]\n  a: 5\nw: *x\n";
         let node = tree(text).unwrap();
         let z = node.get("z").unwrap();
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn small_files_cannot_grow_large_or_deep() {
+    fn alias_expansion_and_nesting_are_limited() {
         let mut bomb = "a0: &a0 [x,x,x,x,x,x,x,x,x]\n".to_owned();
         let mut tower = "a0: &a0 [x]\n".to_owned();
         for level in 1..200 {

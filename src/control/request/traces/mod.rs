@@ -28,7 +28,7 @@ use crate::events::hub::{EventHub, Reader};
 /// Maximum number of requests that are traced concurrently. Further ones are not traced.
 const MAX_TRACES: usize = 64;
 /// A trace is finished after this long without an event, if no task is still starting.
-const QUIET: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_DURATION: Duration = Duration::from_secs(600);
 
 /// Exports traces to a collector.
@@ -36,7 +36,7 @@ const MAX_DURATION: Duration = Duration::from_secs(600);
 pub struct Tracer {
     target: Target,
     tasks: TaskTracker,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 /// A completed request.
@@ -57,13 +57,13 @@ impl Tracer {
         Self {
             target: target.below("/v1/traces"),
             tasks,
-            places: Arc::new(Semaphore::new(MAX_TRACES)),
+            permits: Arc::new(Semaphore::new(MAX_TRACES)),
         }
     }
 
     /// Follows the effects of a request, and exports the trace once they have settled.
     pub fn follow(&self, context: &RequestContext, traced: Traced) {
-        let Ok(place) = self.places.clone().try_acquire_owned() else {
+        let Ok(place) = self.permits.clone().try_acquire_owned() else {
             return;
         };
         let control = context.control.clone();
@@ -93,7 +93,7 @@ async fn export(control: &dyn Control, events: Arc<EventHub>, target: &Target, t
             ("swarmr.operation", operation.to_string()),
             ("http.response.status_code", status.as_str().to_owned()),
         ],
-        trouble: status.is_server_error().then(|| status.to_string()),
+        error_message: status.is_server_error().then(|| status.to_string()),
     }];
     spans.extend(traced.proposed.map(|(begin, end)| Span {
         name: "propose and apply".to_owned(),
@@ -101,7 +101,7 @@ async fn export(control: &dyn Control, events: Arc<EventHub>, target: &Target, t
         begin,
         end,
         attrs: Vec::new(),
-        trouble: None,
+        error_message: None,
     }));
     let entry = control.local_state().trail().find(operation).cloned();
     if let Some((service, since)) = entry.and_then(|entry| changed_service(&entry.record)) {
@@ -129,18 +129,18 @@ fn changed_service(record: &Record) -> Option<(ServiceId, Timestamp)> {
 async fn listen(events: Arc<EventHub>, mut builder: SpanBuilder) -> SpanBuilder {
     let mut reader = Reader::new(events, true);
     let latest = Instant::now() + MAX_DURATION;
-    let mut heard_at = Instant::now();
+    let mut last_event_at = Instant::now();
     loop {
         let until = if builder.is_in_progress() {
             latest
         } else {
-            latest.min(heard_at + QUIET)
+            latest.min(last_event_at + IDLE_TIMEOUT)
         };
         let Ok(Some(event)) = timeout_at(until, reader.next()).await else {
             return builder;
         };
         if builder.observe(&event) {
-            heard_at = Instant::now();
+            last_event_at = Instant::now();
         } else if Instant::now() >= until {
             // On a busy cluster, unrelated events would keep the timeout from ever firing.
             return builder;

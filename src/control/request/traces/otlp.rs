@@ -13,7 +13,7 @@ pub(super) struct Span {
     pub(super) end: Timestamp,
     pub(super) attrs: Vec<(&'static str, String)>,
     /// The error message, if the step failed.
-    pub(super) trouble: Option<String>,
+    pub(super) error_message: Option<String>,
 }
 
 /// OTLP's codes for span kinds and for the error status.
@@ -23,11 +23,11 @@ const FAILED: u8 = 2;
 
 /// Encodes one trace. Its ID is the operation ID, and span IDs count up from `first`.
 pub(super) fn document(operation: OperationId, first: u64, host: &str, spans: &[Span]) -> Value {
-    let id = |place: usize| format!("{:016x}", first.wrapping_add(place as u64).max(1));
-    let spans = spans.iter().enumerate().map(|(place, span)| {
+    let id = |index: usize| format!("{:016x}", first.wrapping_add(index as u64).max(1));
+    let spans = spans.iter().enumerate().map(|(index, span)| {
         let mut written = json!({
             "traceId": format!("{:032x}", operation.bits()),
-            "spanId": id(place),
+            "spanId": id(index),
             "name": span.name,
             "kind": if span.parent.is_none() { SERVER } else { INTERNAL },
             "startTimeUnixNano": span.begin.0.to_string(),
@@ -38,8 +38,8 @@ pub(super) fn document(operation: OperationId, first: u64, host: &str, spans: &[
         if let Some(parent) = span.parent {
             written["parentSpanId"] = json!(id(parent));
         }
-        if let Some(trouble) = &span.trouble {
-            written["status"] = json!({"code": FAILED, "message": trouble});
+        if let Some(error_message) = &span.error_message {
+            written["status"] = json!({"code": FAILED, "message": error_message});
         }
         written
     });
@@ -66,14 +66,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_span_is_written_as_collectors_read_it() {
-        let span = |name: &str, parent, trouble: Option<&str>| Span {
+    fn span_is_encoded_as_otlp_json() {
+        let span = |name: &str, parent, error_message: Option<&str>| Span {
             name: name.to_owned(),
             parent,
             begin: Timestamp(1_544_712_660_000_000_000),
             end: Timestamp(1_544_712_661_000_000_000),
             attrs: vec![("swarmr.node", "h1".to_owned())],
-            trouble: trouble.map(str::to_owned),
+            error_message: error_message.map(str::to_owned),
         };
         let spans = [
             span("request", None, None),

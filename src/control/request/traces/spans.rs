@@ -77,9 +77,9 @@ impl SpanBuilder {
             Some((_, step)) => task.steps.push((*step, at)),
             None if state.is_empty() => {}
             None => {
-                let is_well = matches!(&*state, "running" | "complete");
-                let trouble = (!is_well).then(|| format!("{state}: {}", attrs("error")));
-                task.end = Some((at, trouble));
+                let is_ok = matches!(&*state, "running" | "complete");
+                let error_message = (!is_ok).then(|| format!("{state}: {}", attrs("error")));
+                task.end = Some((at, error_message));
             }
         }
         true
@@ -93,7 +93,7 @@ impl SpanBuilder {
     /// Appends a span for each task, as a child of `parent`, and one for each of its steps.
     pub(super) fn append_spans(&self, parent: usize, now: Timestamp, spans: &mut Vec<Span>) {
         for task in self.tasks.values() {
-            let (end, trouble) = task.end.clone().unwrap_or((now, None));
+            let (end, error_message) = task.end.clone().unwrap_or((now, None));
             let whole = spans.len();
             spans.push(Span {
                 name: format!("task {}", task.name),
@@ -101,7 +101,7 @@ impl SpanBuilder {
                 begin: task.created_at,
                 end,
                 attrs: vec![("swarmr.node", task.node.clone())],
-                trouble,
+                error_message,
             });
             let ends = task.steps.iter().skip(1).map(|(_, at)| *at).chain([end]);
             for ((step, begin), end) in task.steps.iter().zip(ends) {
@@ -111,7 +111,7 @@ impl SpanBuilder {
                     begin: *begin,
                     end,
                     attrs: Vec::new(),
-                    trouble: None,
+                    error_message: None,
                 });
             }
         }
@@ -175,9 +175,9 @@ mod tests {
         assert!(!builder.is_in_progress());
         let mut spans = Vec::new();
         builder.append_spans(0, Timestamp(99), &mut spans);
-        let told = spans.iter().map(|it| (&*it.name, it.begin.0, it.end.0));
+        let actual = spans.iter().map(|it| (&*it.name, it.begin.0, it.end.0));
         assert_eq!(
-            told.collect::<Vec<_>>(),
+            actual.collect::<Vec<_>>(),
             [
                 ("task web.1", 11, 25),
                 ("reach the node", 11, 14),

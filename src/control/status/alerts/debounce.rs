@@ -16,10 +16,10 @@ const MAX_ALERTS: usize = 500;
 /// When the leader first and last saw each recent finding. A new leader starts with an empty map,
 /// and takes start times from the replicated state where it records them.
 #[derive(Debug, Default)]
-pub(super) struct Debouncer(BTreeMap<AlertKey, Seen>);
+pub(super) struct Debouncer(BTreeMap<AlertKey, Observation>);
 
 #[derive(Debug, Clone, Copy)]
-struct Seen {
+struct Observation {
     /// Both times are steady times, so that a jump of the clock raises and resolves nothing.
     since: Timestamp,
     last: Timestamp,
@@ -37,11 +37,11 @@ impl Debouncer {
         let now = state.to_steady_time(now);
         let mut current: BTreeMap<AlertKey, Alert> = BTreeMap::new();
         for alert in found {
-            let seen = self.0.entry(alert.key()).or_insert(Seen {
+            let seen = self.0.entry(alert.key()).or_insert(Observation {
                 since: now,
                 last: now,
             });
-            *seen = Seen {
+            *seen = Observation {
                 since: seen.since.min(state.to_steady_time(alert.since)),
                 last: now,
             };
@@ -50,12 +50,12 @@ impl Debouncer {
         }
         for alert in state.alerts() {
             // If a previous leader raised the alert, the delay before resolving it starts now.
-            self.0.entry(alert.key()).or_insert(Seen {
+            self.0.entry(alert.key()).or_insert(Observation {
                 since: state.to_steady_time(alert.since),
                 last: now,
             });
         }
-        let is_over = |key: &AlertKey, seen: &Seen| {
+        let is_over = |key: &AlertKey, seen: &Observation| {
             let kind = Kind::of(&key.0);
             let time_limit = kind.map_or(Nanos::ZERO, |kind| kind.ends_after);
             let is_removed = || match state.alert(key) {
@@ -101,12 +101,12 @@ mod tests {
 
     use super::*;
 
-    struct Story {
+    struct Fixture {
         state: State,
         memory: Debouncer,
     }
 
-    impl Story {
+    impl Fixture {
         /// Runs one check at `second` and returns the alerts that are firing afterwards.
         fn at(&mut self, second: i64, found: &[(&Kind, &str, i64)]) -> Vec<(String, i64)> {
             let now = Timestamp(second * 1_000_000_000);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     /// Creates a cluster with the workers h2 and h3.
-    fn story() -> Story {
+    fn fixture() -> Fixture {
         let mut state = State::default();
         let first = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
         state.apply(1, Command::new(Timestamp(1), first));
@@ -141,7 +141,7 @@ mod tests {
             let add = Command::new(Timestamp(1), Op::AddNode(Box::new(node)));
             state.apply(state.index() + 1, add);
         }
-        Story {
+        Fixture {
             state,
             memory: Debouncer::default(),
         }
@@ -149,78 +149,83 @@ mod tests {
 
     #[test]
     fn a_jump_of_the_clock_neither_raises_nor_resolves_an_alert() {
-        let mut story = story();
-        let jump = |story: &mut Story, second: i64, offset| {
+        let mut fixture = fixture();
+        let jump = |fixture: &mut Fixture, second: i64, offset| {
             let op = Op::SetClockOffset(Nanos::from_secs(offset));
             let command = Command::new(Timestamp(second * 1_000_000_000), op);
-            story.state.apply(story.state.index() + 1, command);
+            fixture.state.apply(fixture.state.index() + 1, command);
         };
         let off = |second| [(CLOCK_OFF, "h2", second)];
-        assert_eq!(story.at(10, &off(10)), []);
-        jump(&mut story, 20, 3_600);
-        assert_eq!(story.at(3_669, &off(3_669)), []);
-        assert_eq!(story.at(3_670, &off(3_670)), [("h2".to_owned(), 3_610)]);
-        jump(&mut story, 80, -3_600);
-        assert_eq!(story.at(-3_471, &[]), [("h2".to_owned(), -3_590)]);
-        assert_eq!(story.at(-3_470, &[]), []);
+        assert_eq!(fixture.at(10, &off(10)), []);
+        jump(&mut fixture, 20, 3_600);
+        assert_eq!(fixture.at(3_669, &off(3_669)), []);
+        assert_eq!(fixture.at(3_670, &off(3_670)), [("h2".to_owned(), 3_610)]);
+        jump(&mut fixture, 80, -3_600);
+        assert_eq!(fixture.at(-3_471, &[]), [("h2".to_owned(), -3_590)]);
+        assert_eq!(fixture.at(-3_470, &[]), []);
     }
 
     #[test]
     fn brief_conditions_do_not_alert_but_flapping_ones_do() {
-        let mut story = story();
+        let mut fixture = fixture();
         let off = |second| (CLOCK_OFF, "h2", second);
-        assert_eq!(story.at(0, &[off(0)]), []);
-        assert_eq!(story.at(30, &[]), []);
-        assert_eq!(story.at(90, &[]), [], "it was healthy for long enough");
-        assert_eq!(story.at(100, &[off(100)]), []);
-        assert_eq!(story.at(130, &[]), []);
+        assert_eq!(fixture.at(0, &[off(0)]), []);
+        assert_eq!(fixture.at(30, &[]), []);
+        assert_eq!(fixture.at(90, &[]), [], "it was healthy for long enough");
+        assert_eq!(fixture.at(100, &[off(100)]), []);
+        assert_eq!(fixture.at(130, &[]), []);
         let raised = [("h2".to_owned(), 100)];
-        assert_eq!(story.at(160, &[off(160)]), raised);
-        assert_eq!(story.at(200, &[]), raised);
-        assert_eq!(story.at(210, &[off(210)]), raised);
-        assert_eq!(story.at(269, &[]), raised);
-        assert_eq!(story.at(270, &[]), []);
+        assert_eq!(fixture.at(160, &[off(160)]), raised);
+        assert_eq!(fixture.at(200, &[]), raised);
+        assert_eq!(fixture.at(210, &[off(210)]), raised);
+        assert_eq!(fixture.at(269, &[]), raised);
+        assert_eq!(fixture.at(270, &[]), []);
     }
 
     #[test]
     fn an_alert_ends_with_its_object() {
-        let mut story = story();
+        let mut fixture = fixture();
         let down = [(NODE_DOWN, "h2", 0), (NODE_DOWN, "h3", 0)];
-        assert_eq!(story.at(60, &down).len(), 2);
+        assert_eq!(fixture.at(60, &down).len(), 2);
         let remove = Op::RemoveNode {
             id: NodeId::from_bits(3),
             force: true,
         };
-        let index = story.state.index() + 1;
-        story.state.apply(index, Command::new(Timestamp(1), remove));
-        assert_eq!(crate::status::alerts::standing(&story.state, &[]).len(), 1);
-        assert_eq!(story.at(61, &[]), [("h2".to_owned(), 0)]);
+        let index = fixture.state.index() + 1;
+        fixture
+            .state
+            .apply(index, Command::new(Timestamp(1), remove));
+        assert_eq!(
+            crate::status::alerts::standing(&fixture.state, &[]).len(),
+            1
+        );
+        assert_eq!(fixture.at(61, &[]), [("h2".to_owned(), 0)]);
     }
 
     #[test]
     fn urgent_alert_fits_among_many_others() {
-        let mut story = story();
+        let mut fixture = fixture();
         let names: Vec<String> = (0..2 * MAX_ALERTS).map(|node| format!("h{node}")).collect();
         let down = names.iter().map(|name| (NODE_DOWN, name.as_str(), 0_i64));
         let mut found: Vec<(&Kind, &str, i64)> = down.collect();
-        assert_eq!(story.at(60, &found).len(), MAX_ALERTS);
+        assert_eq!(fixture.at(60, &found).len(), MAX_ALERTS);
         found.push((QUORUM_AT_RISK, "", 0));
-        let standing = story.at(65, &found);
+        let standing = fixture.at(65, &found);
         assert_eq!(standing.len(), MAX_ALERTS + 1);
         assert!(standing.iter().any(|(about, _)| about.is_empty()));
     }
 
     #[test]
     fn timestamped_conditions_need_no_debouncer_state() {
-        let mut story = story();
+        let mut fixture = fixture();
         let down = [(NODE_DOWN, "h3", 0)];
-        assert_eq!(story.at(59, &down), []);
-        story.memory = Debouncer::default();
+        assert_eq!(fixture.at(59, &down), []);
+        fixture.memory = Debouncer::default();
         let raised = [("h3".to_owned(), 0)];
-        assert_eq!(story.at(60, &down), raised);
+        assert_eq!(fixture.at(60, &down), raised);
         // A new leader resolves the previous leader's alert, but only after the usual delay.
-        story.memory = Debouncer::default();
-        assert_eq!(story.at(70, &[]), raised);
-        assert_eq!(story.at(100, &[]), []);
+        fixture.memory = Debouncer::default();
+        assert_eq!(fixture.at(70, &[]), raised);
+        assert_eq!(fixture.at(100, &[]), []);
     }
 }

@@ -19,10 +19,10 @@ pub(super) async fn nearly_full(control: &dyn Control) -> Vec<Alert> {
     let nodes = state.nodes().filter(|node| node.responds());
     let nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
     let loads = control.loads(&nodes).await.unwrap_or_default();
-    found(&state, &loads, control.now())
+    disk_alerts(&state, &loads, control.now())
 }
 
-fn found(state: &State, loads: &Loads, now: Timestamp) -> Vec<Alert> {
+fn disk_alerts(state: &State, loads: &Loads, now: Timestamp) -> Vec<Alert> {
     let disks = loads.nodes.iter().filter_map(|(id, load)| {
         let is_full = |disk: &DiskLoad| {
             disk.used_bytes >= disk.total_bytes / 100 * NEARLY_FULL && disk.total_bytes > 0
@@ -82,7 +82,7 @@ mod tests {
                 nodes: [(NodeId::from_bits(1), Arc::new(load))].into(),
                 ..Loads::default()
             };
-            found(&state, &loads, Timestamp(5))
+            disk_alerts(&state, &loads, Timestamp(5))
         };
         assert_eq!(alerts(89).len(), 0);
         let full = alerts(91);

@@ -29,7 +29,7 @@ use crate::daemon::{Control, leads};
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of checks between two disk checks. Disks are checked less often, because that takes a
 /// request to every node.
-const DISKS_EVERY: u32 = 12;
+const CHECKS_PER_DISK_CHECK: u32 = 12;
 
 /// Returns the firing alerts, updated from the current findings, most severe first.
 pub(crate) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
@@ -60,12 +60,12 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
     let mut memory = Debouncer::default();
     let mut full_disks = Vec::new();
     let mut count = 0_u32;
-    let mut looks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
-            _ = looks.tick() => {}
+            _ = ticks.tick() => {}
         }
         let consensus = control.consensus();
         let standing = control.standing();
@@ -74,7 +74,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
             count = 0;
             continue;
         }
-        if count.is_multiple_of(DISKS_EVERY) {
+        if count.is_multiple_of(CHECKS_PER_DISK_CHECK) {
             full_disks = tokio::select! {
                 () = shutdown.cancelled() => return,
                 found = disks::nearly_full(&*control) => found,

@@ -7,7 +7,7 @@ use swarmr_state::objects::alert::Alert;
 
 use crate::status::name;
 
-const OF_NODES: &[&Kind] = &[
+const NODE_ALERT_KINDS: &[&Kind] = &[
     MANAGER_SILENT,
     NODE_DOWN,
     ENGINE_DOWN,
@@ -24,7 +24,7 @@ const OF_NODES: &[&Kind] = &[
     NETWORK_FAULT,
     PROXY_FAILING,
 ];
-const OF_SERVICES: &[&Kind] = &[
+const SERVICE_ALERT_KINDS: &[&Kind] = &[
     TASKS_PENDING,
     TASKS_FAILED,
     TASKS_NOT_READY,
@@ -53,10 +53,10 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
     // An object can be dated in the future after the clock was set back. Its age is then unknown.
     let is_older = |created_at: Timestamp| created_at <= by || created_at > state.clock();
     let is_among = |kinds: &[&Kind]| kinds.iter().any(|it| it.id == kind);
-    let meta = if is_among(OF_NODES) {
+    let meta = if is_among(NODE_ALERT_KINDS) {
         let mut nodes = state.nodes();
         return nodes.any(|it| name(it) == about && is_older(it.meta.created_at));
-    } else if is_among(OF_SERVICES) {
+    } else if is_among(SERVICE_ALERT_KINDS) {
         state.find_service_named(about).map(|it| it.meta)
     } else if is_among(&[NETWORK_FULL]) {
         let mut networks = state.networks();

@@ -30,7 +30,7 @@ const LOCK: &str = "lock";
 const VERSION: &str = "VERSION";
 /// The directory that keeps the log of a replaced Raft group.
 const PREVIOUS_RAFT: &str = "raft.before";
-const PARTS: [&str; 4] = ["node", "tls", "raft", "agent"];
+const SUBDIRECTORIES: [&str; 4] = ["node", "tls", "raft", "agent"];
 
 /// The settings that a node needs to rejoin after a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +66,7 @@ pub(crate) struct StateDirectory {
     level: Arc<Mutex<ClusterVersion>>,
     /// Set while the private key or an agent file may still be encrypted with the previous data
     /// key, or unencrypted.
-    is_behind: Arc<AtomicBool>,
+    needs_reencryption: Arc<AtomicBool>,
     lock: Arc<Mutex<Flock<File>>>,
     /// Held while the identity is saved. A new node's first renewal can coincide with the saving of
     /// its first certificate, and both use the same temporary files.
@@ -84,11 +84,11 @@ impl StateDirectory {
             root: root.to_owned(),
             keyring: Keyring::load(root, level)?,
             level: Arc::new(Mutex::new(level)),
-            is_behind: Arc::default(),
+            needs_reencryption: Arc::default(),
             lock: Arc::new(Mutex::new(lock)),
             identity_lock: Arc::default(),
         };
-        for part in PARTS {
+        for part in SUBDIRECTORIES {
             fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
@@ -164,7 +164,7 @@ impl StateDirectory {
     /// The manager re-encrypts its Raft log itself. Must run before anything else reads these
     /// files.
     pub(crate) fn reencrypt(&self) -> anyhow::Result<()> {
-        self.is_behind.store(true, Ordering::Relaxed);
+        self.needs_reencryption.store(true, Ordering::Relaxed);
         if self.keyring.renew()? {
             // Delete the archived Raft log. Its key is being discarded, and may have been stored
             // unprotected.
@@ -176,7 +176,7 @@ impl StateDirectory {
                 self.save_identity(&identity)?;
             }
         }
-        self.is_behind.store(false, Ordering::Relaxed);
+        self.needs_reencryption.store(false, Ordering::Relaxed);
         Ok(())
     }
 
@@ -204,7 +204,7 @@ impl StateDirectory {
     /// Discards the previous data key. Call this once the Raft log uses the newest key, or if there
     /// is no log. If `reencrypt` failed, the previous key is kept and the next start retries.
     pub(crate) fn settle(&self) -> anyhow::Result<()> {
-        if self.is_behind.load(Ordering::Relaxed) {
+        if self.needs_reencryption.load(Ordering::Relaxed) {
             Ok(())
         } else {
             self.keyring.settle()
@@ -247,7 +247,7 @@ impl StateDirectory {
         self.root.join("scratch")
     }
 
-    /// Returns the fake engine's state directory. It is not in `PARTS`, because those directories
+    /// Returns the fake engine's state directory. It is not in `SUBDIRECTORIES`, because those directories
     /// are cleared when the node leaves its cluster, and an engine's state must survive that.
     pub(crate) fn fake_engine(&self) -> PathBuf {
         self.root.join("fake-engine")
@@ -283,7 +283,7 @@ impl StateDirectory {
 
     /// Moves a newly written log into place if it belongs to `raft_id`. Otherwise deletes it as the
     /// remains of an interrupted attempt.
-    pub(crate) fn settle_raft(&self, raft_id: u64) -> anyhow::Result<()> {
+    pub(crate) fn commit_or_discard_next_raft(&self, raft_id: u64) -> anyhow::Result<()> {
         let next = self.next_raft();
         let path = self.raft();
         if !next.exists() {
@@ -344,7 +344,7 @@ impl StateDirectory {
         // the files that the next cluster writes into them.
         sync(&self.root)?;
         self.keyring.forget();
-        self.is_behind.store(false, Ordering::Relaxed);
+        self.needs_reencryption.store(false, Ordering::Relaxed);
         // The next cluster may run an older release.
         self.set_level(ClusterVersion::FIRST)
     }

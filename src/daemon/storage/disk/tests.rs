@@ -6,7 +6,7 @@ use swarmr_spec::NodeId;
 use super::*;
 
 #[test]
-fn a_directory_is_of_its_cluster_and_of_none_that_is_newer() {
+fn directory_tracks_the_cluster_version_and_rejects_newer_ones() {
     let folder = tempfile::tempdir().unwrap();
     let version = || fs::read_to_string(folder.path().join(VERSION)).unwrap();
     let disk = StateDirectory::open(folder.path()).unwrap();
@@ -57,7 +57,7 @@ fn previous_key_stays_until_every_file_is_resealed() {
 }
 
 #[test]
-fn settings_are_written_as_their_releases_understand_them() {
+fn settings_format_is_compatible_with_older_releases() {
     let settings = Settings {
         listen: "0.0.0.0:2377".parse().unwrap(),
         advertise: "192.0.2.1:2377".parse().unwrap(),
@@ -78,7 +78,7 @@ fn settings_are_written_as_their_releases_understand_them() {
     };
     let mut group = Group::open("settings", Form::Json);
     let written = serde_json::to_vec_pretty(&settings).unwrap();
-    group.hold("settings", written, again);
+    group.check_sample("settings", written, again);
     group.finish();
 }
 
@@ -89,7 +89,7 @@ fn a_deleted_directory_is_created_and_locked_again() {
     let disk = StateDirectory::open(&root).unwrap();
     fs::remove_dir_all(&root).unwrap();
     disk.clear_all().unwrap();
-    assert!(PARTS.iter().all(|part| root.join(part).is_dir()));
+    assert!(SUBDIRECTORIES.iter().all(|part| root.join(part).is_dir()));
     let refused = StateDirectory::open(&root).unwrap_err().to_string();
     assert!(
         refused.contains("in use by another swarmr daemon"),

@@ -22,7 +22,7 @@ pub(crate) fn follow(disk: &StateDirectory, state: &State) -> anyhow::Result<()>
 
 /// Applies the autolock setting of every new state until the node stops. `report` receives the error
 /// of each attempt, or `None`.
-pub(crate) async fn keep_following(
+pub(crate) async fn follow_autolock(
     disk: StateDirectory,
     mut states: watch::Receiver<Arc<State>>,
     report: impl Fn(Option<&str>),

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_written_as_their_releases_understand_them() {
+    fn key_format_is_compatible_with_older_releases() {
         let keys = |before, lay_open| Keys {
             data: [1; 32],
             before,
@@ -131,7 +131,7 @@ mod tests {
             ("from-key", Stored::Open(keys(Before::Key([2; 32]), false))),
             ("locked", Stored::Locked(vec![3; 40])),
         ] {
-            group.hold(name, codec::encode(&stored).unwrap(), again);
+            group.check_sample(name, codec::encode(&stored).unwrap(), again);
         }
         group.finish();
     }

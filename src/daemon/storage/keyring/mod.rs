@@ -24,7 +24,7 @@ use swarmr_state::ClusterVersion;
 
 use self::keys::{Before, Keys, Stored};
 
-pub(crate) use self::following::{follow, keep_following};
+pub(crate) use self::following::{follow, follow_autolock};
 
 /// The AEAD associated data of the private key, which prevents another ciphertext from being
 /// substituted for it.
@@ -50,14 +50,14 @@ pub(crate) struct Keyring {
     path: PathBuf,
     /// Paths whose existence shows that a Raft log or a certificate is stored. If either exists
     /// before any keys do, the directory has unencrypted files.
-    signs: [PathBuf; 2],
+    data_markers: [PathBuf; 2],
     held: Arc<Mutex<KeyState>>,
 }
 
 enum KeyState {
     /// Nothing is encrypted, because the node may still be downgraded to a release without
     /// encryption.
-    Unwanted,
+    Disabled,
     /// No keys have been needed yet.
     Nothing,
     /// The encrypted keys, as stored in the file.
@@ -68,7 +68,7 @@ enum KeyState {
 impl std::fmt::Debug for KeyState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::Unwanted => "Unwanted",
+            Self::Disabled => "Unwanted",
             Self::Nothing => "Nothing",
             Self::Locked(_) => "Locked",
             Self::Open(_) => "Open",
@@ -78,11 +78,11 @@ impl std::fmt::Debug for KeyState {
 
 impl KeyState {
     /// Returns the state for a directory without keys.
-    fn none_at(level: ClusterVersion) -> Self {
+    fn without_keys(level: ClusterVersion) -> Self {
         if level >= ClusterVersion::SECOND {
             Self::Nothing
         } else {
-            Self::Unwanted
+            Self::Disabled
         }
     }
 }
@@ -94,11 +94,11 @@ impl Keyring {
         let held = match Stored::read(&path)? {
             Some(Stored::Open(keys)) => KeyState::Open(Box::new(keys)),
             Some(Stored::Locked(sealed)) => KeyState::Locked(sealed),
-            None => KeyState::none_at(level),
+            None => KeyState::without_keys(level),
         };
         Ok(Self {
             path,
-            signs: [root.join("raft/FORMAT"), root.join(PRIVATE_KEY)],
+            data_markers: [root.join("raft/FORMAT"), root.join(PRIVATE_KEY)],
             held: Arc::new(Mutex::new(held)),
         })
     }
@@ -117,8 +117,8 @@ impl Keyring {
     /// unaffected.
     pub(crate) fn follow_level(&self, level: ClusterVersion) {
         let mut held = self.held();
-        if matches!(*held, KeyState::Unwanted | KeyState::Nothing) {
-            *held = KeyState::none_at(level);
+        if matches!(*held, KeyState::Disabled | KeyState::Nothing) {
+            *held = KeyState::without_keys(level);
         }
     }
 
@@ -126,7 +126,7 @@ impl Keyring {
     pub(crate) fn unlock(&self, key: &UnlockKey) -> Result<(), WrongKey> {
         let mut held = self.held();
         match &*held {
-            KeyState::Unwanted | KeyState::Nothing => Err(WrongKey),
+            KeyState::Disabled | KeyState::Nothing => Err(WrongKey),
             KeyState::Open(keys) if keys.lock.as_ref() == Some(key) => Ok(()),
             KeyState::Open(_) => Err(WrongKey),
             KeyState::Locked(sealed) => {
@@ -242,7 +242,7 @@ impl Keyring {
         self.change(|_| {})?;
         match &*self.held() {
             KeyState::Open(keys) => Ok(Some(read(keys))),
-            KeyState::Unwanted => Ok(None),
+            KeyState::Disabled => Ok(None),
             KeyState::Nothing | KeyState::Locked(_) => bail!("this node's keys are locked"),
         }
     }
@@ -252,13 +252,13 @@ impl Keyring {
     fn change(&self, change: impl FnOnce(&mut Keys)) -> anyhow::Result<()> {
         let mut held = self.held();
         let before = match &*held {
-            KeyState::Unwanted => return Ok(()),
+            KeyState::Disabled => return Ok(()),
             KeyState::Open(keys) => Some((**keys).clone()),
             KeyState::Nothing => None,
             KeyState::Locked(_) => bail!("this node's keys are locked"),
         };
         let mut changed = before.clone().unwrap_or_else(|| {
-            Keys::fresh(if self.signs.iter().any(|path| path.exists()) {
+            Keys::fresh(if self.data_markers.iter().any(|path| path.exists()) {
                 Before::Plain
             } else {
                 Before::Nothing
@@ -296,7 +296,7 @@ impl Vault for Keyring {
                 let why = format!("the key file {path} is locked: run swarmr unlock");
                 return Err(io::Error::other(why));
             }
-            KeyState::Unwanted | KeyState::Nothing => {
+            KeyState::Disabled | KeyState::Nothing => {
                 let why = format!("the key file {path} is missing: {RECOVERY_ADVICE}");
                 return Err(io::Error::other(why));
             }

@@ -38,7 +38,7 @@ fn sealed(keyring: &Keyring) -> Vec<u8> {
 }
 
 #[test]
-fn keys_are_locked_rotated_and_opened_with_what_the_node_knew() {
+fn keys_are_locked_rotated_and_unlocked_with_the_last_known_key() {
     let disk = Disk::new();
     let keyring = disk.start();
     assert!(!keyring.renew().unwrap(), "no earlier keys exist");
@@ -99,7 +99,7 @@ fn a_worker_has_no_lock() {
 }
 
 #[test]
-fn a_log_from_before_there_were_keys_is_read_and_sealed_once() {
+fn unencrypted_legacy_log_is_read_and_sealed_once() {
     let disk = Disk::new();
     fs::write(disk.0.path().join("raft/FORMAT"), "").unwrap();
     let keyring = disk.start();
@@ -114,7 +114,7 @@ fn a_log_from_before_there_were_keys_is_read_and_sealed_once() {
 }
 
 #[test]
-fn nothing_is_sealed_while_an_older_swarmr_may_come_back() {
+fn nothing_is_sealed_while_a_downgrade_is_possible() {
     let disk = Disk::new();
     let keyring = disk.start_at(ClusterVersion::FIRST);
     assert!(!keyring.renew().unwrap() && keyring.sealing().unwrap().is_none());

@@ -31,7 +31,7 @@ const LIST_DEADLINE: Duration = Duration::from_secs(3);
 /// compute.
 const SIZES_DEADLINE: Duration = Duration::from_secs(30);
 /// Number of nodes that are queried concurrently.
-const AT_ONCE: usize = 64;
+const CONCURRENCY: usize = 64;
 /// Response header that names the nodes whose containers are missing from the list.
 const MISSING: HeaderName = HeaderName::from_static("x-swarmr-missing-nodes");
 const LABEL_TASK: &str = "com.docker.swarm.task.id";
@@ -41,7 +41,7 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let state = api.local_state();
     let translation = Translation::new(&Catalog::cached(api));
     let is_restricted = api.caller.namespaces().is_some();
-    let here = match api.here_if_cluster_wide() {
+    let here = match api.local_node_if_cluster_wide() {
         Some(here) if is_restricted || state.nodes().len() > 1 => here,
         None if is_restricted => return Err(Unavailable::NotInCluster.into()),
         _ => return list_local(api, req, &translation).await,
@@ -61,7 +61,7 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     };
     let theirs = futures::stream::iter(others)
         .map(|node| wanted.list_of(api, node))
-        .buffered(AT_ONCE)
+        .buffered(CONCURRENCY)
         .collect::<Vec<_>>();
     let (ours, theirs) = tokio::join!(ours, theirs);
     let (status, ours) = ours?;
@@ -88,13 +88,13 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
         super::redact::secret_command(&mut container);
         Some(container)
     };
-    let mut answer = chunked::list(all, render).await?;
+    let mut response = chunked::list(all, render).await?;
     if let Ok(missing) = HeaderValue::from_str(&missing.join(","))
         && !missing.is_empty()
     {
-        answer.headers_mut().insert(MISSING, missing);
+        response.headers_mut().insert(MISSING, missing);
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Lists containers without querying other nodes.
@@ -196,17 +196,17 @@ impl Bound {
         reference: &str,
     ) -> Result<Self, ApiError> {
         let path = format!("/containers/{}/json", encode(reference));
-        let there = target(api, &path).await?;
+        let remote = target(api, &path).await?;
         let ask = async |engine: &Engine, path: &str| {
             let req = engine.ask(Method::GET, path, HeaderMap::new(), LIST_DEADLINE);
             req.await.map_err(ApiError::from)
         };
-        let (node, (status, found)) = match there {
-            Target::There(there) => {
-                let engine = api.engine.of_node(&there.node, api.control.clone());
-                (there.node.id, ask(&engine, &there.path).await?)
+        let (node, (status, found)) = match remote {
+            Target::Remote(remote) => {
+                let engine = api.engine.of_node(&remote.node, api.control.clone());
+                (remote.node.id, ask(&engine, &remote.path).await?)
             }
-            Target::Here(path) => (here, ask(&api.engine, &path).await?),
+            Target::Local(path) => (here, ask(&api.engine, &path).await?),
         };
         if !status.is_success() {
             return Err(engine_message(status, &found));
@@ -300,18 +300,19 @@ impl ListQuery {
         let ask = async |query: &str| {
             let target = format!("/containers/json?{query}");
             let headers = HeaderMap::new();
-            let req = engine.ask_in(self.version, Method::GET, &target, headers, deadline);
+            let req =
+                engine.request_in_version(self.version, Method::GET, &target, headers, deadline);
             req.await
         };
         let is_listed = |container: &Value| {
             self.lists(node, container) && others.iter().all(|bound| bound.includes(container))
         };
-        let (mut status, mut answer) = ask(&query).await?;
-        if keep_listed(&mut answer, self.limit, is_listed) {
-            (status, answer) = ask(&unlimited(&Query::parse(Some(&query)))).await?;
-            keep_listed(&mut answer, self.limit, is_listed);
+        let (mut status, mut response) = ask(&query).await?;
+        if keep_listed(&mut response, self.limit, is_listed) {
+            (status, response) = ask(&unlimited(&Query::parse(Some(&query)))).await?;
+            keep_listed(&mut response, self.limit, is_listed);
         }
-        Ok((status, answer))
+        Ok((status, response))
     }
 
     /// Lists another node's task containers. On failure, returns the node's name.
@@ -323,7 +324,7 @@ impl ListQuery {
         let engine = api.engine.of_node(&node, api.control.clone());
         let why = match self.list(&engine, node.id, self.deadline).await {
             Ok((_, Value::Array(containers))) => return Ok(containers),
-            Ok((status, answer)) => format!("{status}: {}", answer["message"]),
+            Ok((status, response)) => format!("{status}: {}", response["message"]),
             Err(error) => error.body.message,
         };
         tracing::warn!(node = %hostname, why, "omitting a node's containers from the list");

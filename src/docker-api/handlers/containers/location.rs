@@ -11,7 +11,7 @@ const ID_LENGTH: usize = 64;
 /// The result of looking up a container name or ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ContainerLocation {
-    Nowhere,
+    Missing,
     Node(Found),
     /// The reference is a prefix of this many IDs.
     Ambiguous(usize),
@@ -30,9 +30,9 @@ pub(crate) struct Found {
 /// Looks up a container by name, ID or ID prefix on all nodes but `skipped`.
 pub(crate) fn find(state: &State, skipped: Option<NodeId>, reference: &str) -> ContainerLocation {
     let reference = reference.trim_start_matches('/');
-    let elsewhere = |task: &Task| task.node.filter(|node| Some(*node) != skipped);
+    let remote_node = |task: &Task| task.node.filter(|node| Some(*node) != skipped);
     if let Some(task) = tasks_named(reference).find_map(|task| state.task(task)) {
-        return elsewhere(task).map_or(ContainerLocation::Nowhere, |node| {
+        return remote_node(task).map_or(ContainerLocation::Missing, |node| {
             ContainerLocation::Node(Found {
                 node,
                 container: reference.to_owned(),
@@ -41,11 +41,11 @@ pub(crate) fn find(state: &State, skipped: Option<NodeId>, reference: &str) -> C
         });
     }
     if reference.is_empty() || !reference.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return ContainerLocation::Nowhere;
+        return ContainerLocation::Missing;
     }
     let mut found: Vec<Found> = Vec::new();
     for task in state.tasks() {
-        let Some(node) = elsewhere(task) else {
+        let Some(node) = remote_node(task) else {
             continue;
         };
         for id in containers(task).filter(|id| id.starts_with(reference)) {
@@ -57,7 +57,7 @@ pub(crate) fn find(state: &State, skipped: Option<NodeId>, reference: &str) -> C
         }
     }
     match (found.pop(), found.len()) {
-        (None, _) => ContainerLocation::Nowhere,
+        (None, _) => ContainerLocation::Missing,
         (Some(only), 0) => ContainerLocation::Node(only),
         (Some(_), others) => ContainerLocation::Ambiguous(others + 1),
     }

@@ -40,7 +40,7 @@ use crate::{Body, HandlerResult};
 /// Deadline for an engine to list its containers or inspect one.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(60);
 /// Deadline for another node to start its response to a non-blocking request.
-const BEGIN_DEADLINE: Duration = Duration::from_secs(30);
+const RESPONSE_START_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Forwards a request that swarmr does not handle to the local engine, or to another node's if it
 /// refers to a task container there.
@@ -49,12 +49,12 @@ pub(crate) async fn forward_to_engine(
     request: Request<Upload>,
     version: ApiVersion,
     path: &str,
-    look: BodyCheck,
+    body_check: BodyCheck,
 ) -> HandlerResult {
     let path = match target(api, path).await? {
-        Target::Here(path) => path,
-        Target::There(there) => {
-            return forward_to_node(api, request, version, path, there, look).await;
+        Target::Local(path) => path,
+        Target::Remote(remote) => {
+            return forward_to_node(api, request, version, path, remote, body_check).await;
         }
     };
     let method = request.method().clone();
@@ -63,12 +63,13 @@ pub(crate) async fn forward_to_engine(
     let decoded = parts.join("/");
     let is_inspection = decoded.starts_with("containers/") && decoded.ends_with("/json");
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
-    let cleared = guard::clear(api, &api.engine, request, version, path, look).await?;
+    let authorized =
+        guard::authorize_request(api, &api.engine, request, version, path, body_check).await?;
     if (&method, parts.as_slice()) == (&Method::POST, &["containers", "create"][..]) {
-        return networks::create_container(api, cleared.into_buffered(version).await?).await;
+        return networks::create_container(api, authorized.into_buffered(version).await?).await;
     }
     if (&method, parts.as_slice()) == (&Method::POST, &["volumes", "prune"][..]) {
-        return volumes::prune(api, &cleared.into_buffered(version).await?).await;
+        return volumes::prune(api, &authorized.into_buffered(version).await?).await;
     }
     if method == Method::DELETE
         && let Some(name) = decoded.strip_prefix("volumes/")
@@ -76,11 +77,11 @@ pub(crate) async fn forward_to_engine(
     {
         return reply::empty(StatusCode::NO_CONTENT);
     }
-    let response = cleared.send(&api.engine, version).await?;
+    let response = authorized.send(&api.engine, version).await?;
     match (method.as_str(), parts.as_slice()) {
         _ if !response.status().is_success() => Ok(response),
         ("GET", _) if is_inspection => inspection(api, &api.engine, response).await,
-        _ if look == BodyCheck::Processes => {
+        _ if body_check == BodyCheck::Processes => {
             process_list(api, &api.engine, &decoded, response).await
         }
         ("GET", _) if decoded.trim_matches('/') == "system/df" => {
@@ -145,13 +146,13 @@ pub(crate) async fn connect(
     request: Request<Upload>,
     version: ApiVersion,
     container: &str,
-    look: BodyCheck,
+    body_check: BodyCheck,
 ) -> HandlerResult {
     let path = format!("/containers/{}/connect", encode(container));
     let parts = match target(api, &path).await? {
-        Target::Here(path) => segments(&path),
-        Target::There(there) => {
-            return forward_to_node(api, request, version, &path, there, look).await;
+        Target::Local(path) => segments(&path),
+        Target::Remote(remote) => {
+            return forward_to_node(api, request, version, &path, remote, body_check).await;
         }
     };
     let container = parts.get(1).map_or(container, String::as_str);
@@ -165,43 +166,44 @@ async fn forward_to_node(
     request: Request<Upload>,
     version: ApiVersion,
     path: &str,
-    there: RemoteTarget,
-    look: BodyCheck,
+    remote: RemoteTarget,
+    body_check: BodyCheck,
 ) -> HandlerResult {
-    let Some(engine_request) = EngineRequest::read(request.method().as_str(), &there.path) else {
+    let Some(engine_request) = EngineRequest::read(request.method().as_str(), &remote.path) else {
         return Err(ApiError::new(
             StatusCode::CONFLICT,
             format!(
                 "this container belongs to a task on node {}, and {} {path} is not possible from another node; tasks \
                  are changed and removed with their service",
-                name(&there.node),
+                name(&remote.node),
                 request.method()
             ),
         ));
     };
-    require_up(&there.node)?;
-    let engine = api.engine.of_node(&there.node, api.control.clone());
-    let path = there.path.clone();
-    let cleared = guard::clear(api, &engine, request, version, path, look).await?;
-    let answer = cleared.send(&engine, version);
-    let answer = if engine_request.begins_at_once() {
-        timeout(BEGIN_DEADLINE, answer)
+    require_up(&remote.node)?;
+    let engine = api.engine.of_node(&remote.node, api.control.clone());
+    let path = remote.path.clone();
+    let authorized =
+        guard::authorize_request(api, &engine, request, version, path, body_check).await?;
+    let response = authorized.send(&engine, version);
+    let response = if engine_request.begins_at_once() {
+        timeout(RESPONSE_START_DEADLINE, response)
             .await
-            .unwrap_or_else(|_| Err(engine.slow(BEGIN_DEADLINE)))?
+            .unwrap_or_else(|_| Err(engine.timeout_error(RESPONSE_START_DEADLINE)))?
     } else {
-        answer.await?
+        response.await?
     };
     match engine_request {
-        EngineRequest::Container { action: "exec", .. } if answer.status().is_success() => {
-            with_node(answer, there.node.id).await
+        EngineRequest::Container { action: "exec", .. } if response.status().is_success() => {
+            with_node(response, remote.node.id).await
         }
-        EngineRequest::Container { action: "json", .. } if answer.status().is_success() => {
-            inspection(api, &engine, answer).await
+        EngineRequest::Container { action: "json", .. } if response.status().is_success() => {
+            inspection(api, &engine, response).await
         }
-        EngineRequest::Container { action: "top", .. } if answer.status().is_success() => {
-            process_list(api, &engine, &segments(&there.path).join("/"), answer).await
+        EngineRequest::Container { action: "top", .. } if response.status().is_success() => {
+            process_list(api, &engine, &segments(&remote.path).join("/"), response).await
         }
-        _ => Ok(answer),
+        _ => Ok(response),
     }
 }
 
@@ -219,8 +221,8 @@ fn require_up(node: &Node) -> Result<(), ApiError> {
 /// The engine that receives a request, and the path to use there.
 #[derive(Debug)]
 enum Target {
-    Here(String),
-    There(RemoteTarget),
+    Local(String),
+    Remote(RemoteTarget),
 }
 
 /// The remote node and path to which a request is forwarded.
@@ -234,14 +236,14 @@ async fn target(api: &Api, path: &str) -> Result<Target, ApiError> {
     if api.caller.namespaces().is_some() {
         return own::target(api, path).await;
     }
-    let there = remote_target(api, path).await?;
-    Ok(there.map_or_else(|| Target::Here(path.to_owned()), Target::There))
+    let remote = remote_target(api, path).await?;
+    Ok(remote.map_or_else(|| Target::Local(path.to_owned()), Target::Remote))
 }
 
 async fn remote_target(api: &Api, path: &str) -> Result<Option<RemoteTarget>, ApiError> {
     let state = api.control.local_state();
     let Some(here) = api
-        .here_if_cluster_wide()
+        .local_node_if_cluster_wide()
         .filter(|_| state.nodes().len() > 1)
     else {
         return Ok(None);
@@ -250,10 +252,10 @@ async fn remote_target(api: &Api, path: &str) -> Result<Option<RemoteTarget>, Ap
     let found = match parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["exec", exec, ..] => read_exec(exec),
         ["containers", reference, ..] => match location::find(&state, Some(here), reference) {
-            ContainerLocation::Nowhere => None,
+            ContainerLocation::Missing => None,
             ContainerLocation::Node(Found { is_short: true, .. })
             | ContainerLocation::Ambiguous(_)
-                if is_here(&api.engine, reference).await =>
+                if exists_locally(&api.engine, reference).await =>
             {
                 None
             }
@@ -285,11 +287,11 @@ fn with_object(parts: &[String], object: &str) -> String {
 }
 
 /// Returns whether the local engine has a container with this reference. Local containers take precedence.
-async fn is_here(engine: &Engine, reference: &str) -> bool {
+async fn exists_locally(engine: &Engine, reference: &str) -> bool {
     let path = format!("/containers/{}/json", encode(reference));
     let req = engine.ask(Method::GET, &path, HeaderMap::new(), ENGINE_DEADLINE);
-    let answer = req.await;
-    answer.is_ok_and(|(status, _)| status != StatusCode::NOT_FOUND)
+    let response = req.await;
+    response.is_ok_and(|(status, _)| status != StatusCode::NOT_FOUND)
 }
 
 /// Parses `ID.NODE`, the ID of an exec on another node. The ID includes the node, so that any
@@ -300,17 +302,17 @@ fn read_exec(exec: &str) -> Option<(NodeId, String)> {
 }
 
 /// Appends the node to the ID of an exec that was just created there.
-async fn with_node(answer: Response<Body>, node: NodeId) -> HandlerResult {
-    let status = answer.status();
+async fn with_node(response: Response<Body>, node: NodeId) -> HandlerResult {
+    let status = response.status();
     let broken = |why: String| ApiError::engine_unreachable(format!("node {node}: {why}"));
-    let body = answer.into_body().collect().await;
+    let body = response.into_body().collect().await;
     let body = body.map_err(|error| broken(error.to_string()))?.to_bytes();
-    let mut made: Value =
+    let mut created: Value =
         serde_json::from_slice(&body).map_err(|error| broken(error.to_string()))?;
-    if let Some(Value::String(id)) = made.get_mut("Id") {
+    if let Some(Value::String(id)) = created.get_mut("Id") {
         *id = format!("{id}.{node}");
     }
-    reply::json(status, &made)
+    reply::json(status, &created)
 }
 
 #[cfg(test)]

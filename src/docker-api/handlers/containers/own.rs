@@ -9,7 +9,9 @@ use swarmr_spec::NodeId;
 use swarmr_state::State;
 
 use super::location::{self, ContainerLocation};
-use super::{BEGIN_DEADLINE, RemoteTarget, Target, ambiguous, read_exec, require_up, with_object};
+use super::{
+    RESPONSE_START_DEADLINE, RemoteTarget, Target, ambiguous, read_exec, require_up, with_object,
+};
 use crate::context::Api;
 
 /// Returns where a request goes, with the container's full ID in its path.
@@ -38,7 +40,7 @@ pub(super) async fn target(api: &Api, path: &str) -> Result<Target, ApiError> {
         match location::find(&state, None, reference) {
             ContainerLocation::Node(found) => (found.node, found.container),
             ContainerLocation::Ambiguous(matches) => return Err(ambiguous(reference, matches)),
-            ContainerLocation::Nowhere => return Err(missing()),
+            ContainerLocation::Missing => return Err(missing()),
         }
     };
     let node = state.node(node).ok_or_else(missing)?.clone();
@@ -49,8 +51,13 @@ pub(super) async fn target(api: &Api, path: &str) -> Result<Target, ApiError> {
         require_up(&node)?;
         let engine = remote.as_ref().unwrap_or(&api.engine);
         let path = format!("/{}/{}/json", parts[0], encode(&object));
-        let asked = engine.ask(Method::GET, &path, HeaderMap::new(), BEGIN_DEADLINE);
-        let (_, found) = asked.await?;
+        let request = engine.ask(
+            Method::GET,
+            &path,
+            HeaderMap::new(),
+            RESPONSE_START_DEADLINE,
+        );
+        let (_, found) = request.await?;
         let id = found[if is_exec { "ContainerID" } else { "Id" }].as_str();
         let id = id.filter(|id| is_of_task(&state, node.id, id));
         let id = id.ok_or_else(missing)?;
@@ -58,8 +65,8 @@ pub(super) async fn target(api: &Api, path: &str) -> Result<Target, ApiError> {
     };
     let path = with_object(&parts, &object);
     Ok(match remote {
-        Some(_) => Target::There(RemoteTarget { node, path }),
-        None => Target::Here(path),
+        Some(_) => Target::Remote(RemoteTarget { node, path }),
+        None => Target::Local(path),
     })
 }
 

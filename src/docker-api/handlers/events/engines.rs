@@ -37,32 +37,32 @@ pub(super) struct Engines {
     here: Option<NodeId>,
     /// The filters for other nodes; `None` if none of their events can match.
     filters: Option<String>,
-    extent: Extent,
+    extent: TimeRange,
     known: BTreeSet<NodeId>,
     sources: SelectAll<BoxStream<'static, SourceMessage>>,
-    looks: Interval,
+    discovery_ticks: Interval,
 }
 
 /// The time range of events.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Extent {
+pub(super) struct TimeRange {
     pub(super) since: Option<Timestamp>,
     pub(super) until: Option<Timestamp>,
 }
 
 impl Engines {
-    pub(super) fn new(api: &Api, pick: &EventFilter, extent: Extent) -> Self {
+    pub(super) fn new(api: &Api, event_filter: &EventFilter, extent: TimeRange) -> Self {
         let mut engines = Self {
             engine: api.engine.clone(),
             control: api.control.clone(),
-            here: api.here_if_cluster_wide(),
-            filters: pick.of_containers(),
+            here: api.local_node_if_cluster_wide(),
+            filters: event_filter.remote_engine_filters(),
             extent,
             known: BTreeSet::new(),
             sources: SelectAll::new(),
-            looks: interval(PAUSE),
+            discovery_ticks: interval(PAUSE),
         };
-        if let Some(filters) = pick.of_engine() {
+        if let Some(filters) = event_filter.local_engine_filters() {
             engines.listen(None, filters);
         }
         engines.discover_nodes();
@@ -93,7 +93,7 @@ impl Engines {
                 messages = self.sources.next(), if !self.sources.is_empty() => if messages.is_some() {
                     return messages;
                 },
-                _ = self.looks.tick(), if continues => self.discover_nodes(),
+                _ = self.discovery_ticks.tick(), if continues => self.discover_nodes(),
                 else => return None,
             }
         }
@@ -123,7 +123,7 @@ impl Engines {
             filters,
             extent: self.extent,
             lines: None,
-            has_begun: false,
+            has_started: false,
         };
         let messages = stream::unfold(source, |mut source| async move {
             let messages = source.next().await?;
@@ -140,14 +140,14 @@ struct Source {
     /// The engine's node, or `None` for the local node.
     node: Option<NodeId>,
     filters: String,
-    extent: Extent,
+    extent: TimeRange,
     lines: Option<BoxStream<'static, Bytes>>,
-    has_begun: bool,
+    has_started: bool,
 }
 
 /// The timestamp by which an event is ordered.
 #[derive(Deserialize)]
-struct At {
+struct EventTime {
     #[serde(rename = "timeNano")]
     nanos: i64,
 }
@@ -157,7 +157,7 @@ impl Source {
         loop {
             if let Some(lines) = &mut self.lines {
                 if let Some(line) = lines.next().await {
-                    let at = serde_json::from_slice(&line).map_or(0, |at: At| at.nanos);
+                    let at = serde_json::from_slice(&line).map_or(0, |at: EventTime| at.nanos);
                     self.extent.since = Some(Timestamp(at) + Nanos(1));
                     return Some(SourceMessage::Event { at, line });
                 }
@@ -168,9 +168,9 @@ impl Source {
                 sleep(PAUSE).await;
             }
             let opened = self.open().await;
-            if !std::mem::replace(&mut self.has_begun, true) {
+            if !std::mem::replace(&mut self.has_started, true) {
                 self.lines = opened.ok().flatten();
-                return Some(SourceMessage::Begun);
+                return Some(SourceMessage::Started);
             }
             match opened {
                 Ok(Some(lines)) => self.lines = Some(lines),
@@ -206,9 +206,9 @@ impl Source {
             }
         }
         match engine.stream(&path, ENGINE_DEADLINE).await {
-            Ok(answer) if answer.status().is_success() => Ok(Some(lines(answer.into_body()))),
-            Ok(answer) => {
-                tracing::warn!(status = %answer.status(), node = ?self.node, "engine event stream is unavailable");
+            Ok(response) if response.status().is_success() => Ok(Some(lines(response.into_body()))),
+            Ok(response) => {
+                tracing::warn!(status = %response.status(), node = ?self.node, "engine event stream is unavailable");
                 Ok(None)
             }
             Err(error) => {
@@ -237,20 +237,20 @@ fn lines(body: Incoming) -> BoxStream<'static, Bytes> {
             }
         }
     });
-    let lines =
-        lines.filter(|line| std::future::ready(!is_of_dockers_swarm(line) && !is_of_sandbox(line)));
+    let lines = lines
+        .filter(|line| std::future::ready(!is_docker_swarm_event(line) && !is_sandbox_event(line)));
     lines.boxed()
 }
 
 /// Returns whether an event is that of a sandbox, which container lists do not show either.
-fn is_of_sandbox(line: &[u8]) -> bool {
+fn is_sandbox_event(line: &[u8]) -> bool {
     // Within a string, the quotes would be escaped.
     let key = format!("\"{LABEL_SANDBOX}\":");
     line.windows(key.len()).any(|part| part == key.as_bytes())
 }
 
 /// Returns whether an event comes from the engine's own swarm mode, whose objects are not this cluster's.
-fn is_of_dockers_swarm(line: &[u8]) -> bool {
+fn is_docker_swarm_event(line: &[u8]) -> bool {
     const SCOPE: &[u8] = br#""scope":"swarm""#;
     line.windows(SCOPE.len()).any(|part| part == SCOPE)
 }

@@ -38,7 +38,7 @@ impl EventFilter {
     }
 
     /// Returns whether cluster events are selected.
-    pub(super) fn has_ours(&self) -> bool {
+    pub(super) fn selects_cluster_events(&self) -> bool {
         self.filters.fits("scope", |scope| scope == "swarm")
     }
 
@@ -47,7 +47,7 @@ impl EventFilter {
         let may_fit = |kind: &str| {
             let applies =
                 |key: &str| key == kind || (kind == TASK && matches!(key, "service" | "node"));
-            self.has_ours()
+            self.selects_cluster_events()
                 && self.has_kind(kind)
                 && filters::EVENT_TYPES
                     .iter()
@@ -62,39 +62,47 @@ impl EventFilter {
     }
 
     fn has_kind(&self, kind: &str) -> bool {
-        let mut asked_for = UNKNOWN_TO_DOCKER.iter().zip(self.unknown_to_docker);
-        asked_for.all(|(unknown, is_wanted)| *unknown != kind || is_wanted)
+        let mut requested = UNKNOWN_TO_DOCKER.iter().zip(self.unknown_to_docker);
+        requested.all(|(unknown, is_wanted)| *unknown != kind || is_wanted)
             && self.filters.fits("type", |wanted| wanted == kind)
     }
 
     /// Returns the filters for the local engine, if its events are selected.
-    pub(super) fn of_engine(&self) -> Option<String> {
+    pub(super) fn local_engine_filters(&self) -> Option<String> {
         let fits = self.filters.fits("scope", |scope| scope == "local");
         let is_of_engine = !UNKNOWN_TO_DOCKER.iter().any(|kind| self.filters.has(kind));
         (fits && is_of_engine).then(|| self.filters.to_json())
     }
 
     /// Returns the filters for other nodes' engines, which contribute only container events.
-    pub(super) fn of_containers(&self) -> Option<String> {
+    pub(super) fn remote_engine_filters(&self) -> Option<String> {
         let fits = self.filters.fits("type", |kind| kind == "container");
         let mut filters = self.filters.clone();
         filters.take("type");
         filters.add("type", "container");
-        self.of_engine().filter(|_| fits).map(|_| filters.to_json())
+        self.local_engine_filters()
+            .filter(|_| fits)
+            .map(|_| filters.to_json())
     }
 
     /// Returns whether a cluster event matches the filters.
     pub(super) fn fits(&self, event: &Event) -> bool {
         let filters = &self.filters;
         let attributes = &event.actor.attributes;
-        let is_called = |kind: &str, start: &str| {
-            let says = |key: &str| attributes.get(key).is_some_and(|it| it.starts_with(start));
+        let has_name_prefix = |kind: &str, start: &str| {
+            let attribute_matches =
+                |key: &str| attributes.get(key).is_some_and(|it| it.starts_with(start));
             match (event.kind.as_str(), kind) {
                 (TASK, "service") => {
-                    says("com.docker.swarm.service.id") || says("com.docker.swarm.service.name")
+                    attribute_matches("com.docker.swarm.service.id")
+                        || attribute_matches("com.docker.swarm.service.name")
                 }
-                (TASK, "node") => says("com.docker.swarm.node.id") || says("node"),
-                (of, kind) => of == kind && (event.actor.id.starts_with(start) || says("name")),
+                (TASK, "node") => {
+                    attribute_matches("com.docker.swarm.node.id") || attribute_matches("node")
+                }
+                (of, kind) => {
+                    of == kind && (event.actor.id.starts_with(start) || attribute_matches("name"))
+                }
             }
         };
         self.has_kind(&event.kind)
@@ -105,7 +113,7 @@ impl EventFilter {
                 .all(|label| has_label(attributes, label))
             && filters::EVENT_TYPES
                 .iter()
-                .all(|kind| filters.fits(kind, |start| is_called(kind, start)))
+                .all(|kind| filters.fits(kind, |start| has_name_prefix(kind, start)))
     }
 }
 
@@ -115,7 +123,7 @@ mod tests {
 
     use super::*;
 
-    fn pick(filters: &str, more: &str) -> EventFilter {
+    fn event_filter(filters: &str, more: &str) -> EventFilter {
         let query = format!("filters={}{more}", encode(filters));
         EventFilter::read(&Query::parse(Some(&query))).unwrap()
     }
@@ -140,18 +148,18 @@ mod tests {
     #[test]
     fn task_events_are_sent_on_request() {
         let task = event("task");
-        assert!(!pick("{}", "").fits(&task));
-        assert!(pick("{}", "&tasks=1").fits(&task));
-        assert!(pick(r#"{"type":["task"]}"#, "").fits(&task));
-        assert!(pick(r#"{"task":["we"]}"#, "").fits(&task));
-        assert!(pick(r#"{"service":["web"],"node":["h2"]}"#, "&tasks=1").fits(&task));
-        assert!(!pick(r#"{"service":["db"]}"#, "&tasks=1").fits(&task));
-        assert!(!pick(r#"{"task":["web"]}"#, "").fits(&event("service")));
+        assert!(!event_filter("{}", "").fits(&task));
+        assert!(event_filter("{}", "&tasks=1").fits(&task));
+        assert!(event_filter(r#"{"type":["task"]}"#, "").fits(&task));
+        assert!(event_filter(r#"{"task":["we"]}"#, "").fits(&task));
+        assert!(event_filter(r#"{"service":["web"],"node":["h2"]}"#, "&tasks=1").fits(&task));
+        assert!(!event_filter(r#"{"service":["db"]}"#, "&tasks=1").fits(&task));
+        assert!(!event_filter(r#"{"task":["web"]}"#, "").fits(&event("service")));
     }
 
     #[test]
     fn other_nodes_are_queried_only_for_containers() {
-        let req = |filters: &str| pick(filters, "").of_containers();
+        let req = |filters: &str| event_filter(filters, "").remote_engine_filters();
         assert_eq!(req("{}").as_deref(), Some(r#"{"type":{"container":true}}"#));
         assert!(req(r#"{"type":["network","container"]}"#).is_some());
         for filters in [
@@ -174,7 +182,7 @@ mod tests {
             (r#"{"type":["container"]}"#, "&tasks=1", (false, false)),
             (r#"{"scope":["local"]}"#, "&tasks=1", (false, false)),
         ] {
-            let interest = pick(filters, more).interest(None);
+            let interest = event_filter(filters, more).interest(None);
             assert_eq!((interest.objects, interest.tasks), expected, "{filters}");
         }
     }

@@ -23,7 +23,7 @@ use swarmr_control::request::RequestContext;
 use swarmr_http_server::request::BufferedRequest;
 use tokio::time::{Instant, sleep_until};
 
-use self::engines::{Engines, Extent};
+use self::engines::{Engines, TimeRange};
 use self::filter::EventFilter;
 use self::order::{Dropped, SourceMessage, ordered};
 use swarmr_api_types::Event;
@@ -33,7 +33,7 @@ use crate::http::instant::{instant, seconds};
 use crate::{Body, HandlerResult};
 
 /// Deadline for all engines to start sending their past events.
-const BEGIN_DEADLINE: Duration = Duration::from_secs(5);
+const RESPONSE_START_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Streams past and future events in time order, as one line of JSON each.
 pub(crate) async fn stream(api: &Api, req: &BufferedRequest) -> HandlerResult {
@@ -42,36 +42,38 @@ pub(crate) async fn stream(api: &Api, req: &BufferedRequest) -> HandlerResult {
         let text = req.query.get(name).filter(|text| !text.is_empty());
         text.map(|text| instant(text, now)).transpose()
     };
-    let extent = Extent {
+    let extent = TimeRange {
         since: bound("since")?,
         until: bound("until")?,
     };
-    let pick = EventFilter::read(&req.query)?;
+    let event_filter = EventFilter::read(&req.query)?;
     // Without `since` or `until`, the client gets only new events.
     let with_past = extent.since.is_some() || extent.until.is_some();
     let mut reader = Reader::new(api.events.clone(), with_past);
-    let dropped_until = reader.end_at_gap(pick.interest(extent.since));
-    let engines = Engines::new(api, &pick, extent);
-    let beginning = engines.len();
+    let dropped_until = reader.end_at_gap(event_filter.interest(extent.since));
+    let engines = Engines::new(api, &event_filter, extent);
+    let pending_sources = engines.len();
     let context = api.request.clone();
     let is_visible = move |message: &SourceMessage| ready(may_see(&context, message));
     let (filling, of_engines) = backlog::queue(engines.messages().filter(is_visible));
     api.engine.spawn(filling);
-    let ours = pick.has_ours().then(|| ClusterEvents {
-        context: api.request.clone(),
-        reader,
-        pick,
-        extent,
-        ends_at: extent
-            .until
-            .map(|until| Instant::now() + (until - now).to_std()),
-    });
+    let ours = event_filter
+        .selects_cluster_events()
+        .then(|| ClusterEvents {
+            context: api.request.clone(),
+            reader,
+            event_filter,
+            extent,
+            ends_at: extent
+                .until
+                .map(|until| Instant::now() + (until - now).to_std()),
+        });
     let ours = stream::unfold(ours, |ours| async move { ours?.next().await });
     let messages = stream::select(ours, of_engines);
     let lines = ordered(
         messages,
-        beginning,
-        BEGIN_DEADLINE,
+        pending_sources,
+        RESPONSE_START_DEADLINE,
         extent.since.unwrap_or(now),
     );
     let lines = lines.take_until(Box::pin(api.engine.shutdown().cancelled_owned()));
@@ -124,8 +126,8 @@ fn last_line(Dropped { cursor }: Dropped) -> Bytes {
 struct ClusterEvents {
     context: RequestContext,
     reader: Reader,
-    pick: EventFilter,
-    extent: Extent,
+    event_filter: EventFilter,
+    extent: TimeRange,
     /// The end of the requested time range. The events that are buffered by then are still sent.
     ends_at: Option<Instant>,
 }
@@ -133,7 +135,7 @@ struct ClusterEvents {
 impl ClusterEvents {
     /// Returns the next message, and this source unless that message is its last.
     async fn next(mut self) -> Option<(SourceMessage, Option<Self>)> {
-        let Extent { since, until } = self.extent;
+        let TimeRange { since, until } = self.extent;
         loop {
             let event = match self.ends_at {
                 None => self.reader.next().await,
@@ -153,7 +155,7 @@ impl ClusterEvents {
             if since.is_none_or(|since| at >= since.0)
                 && until.is_none_or(|until| at <= until.0)
                 && let Some(event) = visible(&self.context, &event)
-                && self.pick.fits(&event)
+                && self.event_filter.fits(&event)
             {
                 let mut line = serde_json::to_vec(&*event).unwrap_or_default();
                 line.push(b'\n');

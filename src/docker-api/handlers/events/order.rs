@@ -12,15 +12,15 @@ use swarmr_spec::Timestamp;
 use tokio::time::{Instant, sleep_until};
 
 /// How long an event is held back to wait for older ones from other nodes.
-const HOLD: Duration = Duration::from_millis(200);
+const REORDER_DELAY: Duration = Duration::from_millis(200);
 /// Maximum number of events that are held back.
-const HELD: usize = 1 << 16;
+const BUFFERED_EVENTS_MAX: usize = 1 << 16;
 
 /// A message from an event source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SourceMessage {
     /// The source has responded or is unavailable, so the merge need not wait for it any longer.
-    Begun,
+    Started,
     /// A line of the response, with its time in nanoseconds since the Unix epoch.
     Event { at: i64, line: Bytes },
     /// The source has dropped events. It has sent all that it still had from before `at`.
@@ -38,39 +38,39 @@ struct Ordered<S> {
     messages: Pin<Box<S>>,
     has_ended: bool,
     /// Number of sources that have not started yet. The merge waits for them until the deadline
-    /// `patience`.
-    beginning: usize,
-    patience: Instant,
+    /// `start_deadline`.
+    pending_sources: usize,
+    start_deadline: Instant,
     /// The events that are held back, ordered by timestamp, then by arrival.
     held: BinaryHeap<Reverse<(i64, u64, Bytes)>>,
-    came: u64,
+    sequence: u64,
     /// The release deadline and timestamp of each held event.
     holds: VecDeque<(Instant, i64)>,
     /// Events up to this timestamp may be released.
-    ripe: i64,
+    watermark: i64,
     /// The timestamp from which events have not been delivered yet.
     cursor: i64,
     /// The timestamp at which the stream ends, because events were dropped.
     gap: Option<i64>,
 }
 
-/// Yields lines in time order, once `beginning` sources have started or `patience` has elapsed.
+/// Yields lines in time order, once `pending_sources` sources have started or `start_deadline` has elapsed.
 /// `since` is the start of the requested time range.
 pub(super) fn ordered(
     messages: impl Stream<Item = SourceMessage> + Send,
-    beginning: usize,
+    pending_sources: usize,
     time_limit: Duration,
     since: Timestamp,
 ) -> impl Stream<Item = Result<Bytes, Dropped>> + Send {
     let ordered = Ordered {
         messages: Box::pin(messages),
         has_ended: false,
-        beginning,
-        patience: Instant::now() + time_limit,
+        pending_sources,
+        start_deadline: Instant::now() + time_limit,
         held: BinaryHeap::new(),
-        came: 0,
+        sequence: 0,
         holds: VecDeque::new(),
-        ripe: i64::MIN,
+        watermark: i64::MIN,
         cursor: since.0,
         gap: None,
     };
@@ -84,7 +84,9 @@ impl<S: Stream<Item = SourceMessage>> Ordered<S> {
     async fn next(&mut self) -> Option<Result<Bytes, Dropped>> {
         loop {
             if let Some(Reverse((at, ..))) = self.held.peek()
-                && (*at <= self.ripe || self.has_ended || self.held.len() > HELD)
+                && (*at <= self.watermark
+                    || self.has_ended
+                    || self.held.len() > BUFFERED_EVENTS_MAX)
             {
                 self.cursor = self.cursor.max(at.saturating_add(1));
                 return self.held.pop().map(|Reverse((_, _, line))| Ok(line));
@@ -94,9 +96,9 @@ impl<S: Stream<Item = SourceMessage>> Ordered<S> {
                 return Some(Err(Dropped { cursor }));
             }
             let hold = self.holds.front().map(|(until, _)| *until);
-            let until = match self.beginning {
+            let until = match self.pending_sources {
                 0 => hold,
-                _ => hold.map(|until| until.max(self.patience)),
+                _ => hold.map(|until| until.max(self.start_deadline)),
             };
             tokio::select! {
                 messages = self.messages.next() => match messages {
@@ -104,9 +106,9 @@ impl<S: Stream<Item = SourceMessage>> Ordered<S> {
                     None => self.has_ended = true,
                 },
                 () = sleep_until(until.unwrap_or_else(Instant::now)), if until.is_some() => {
-                    self.beginning = 0;
+                    self.pending_sources = 0;
                     if let Some((_, at)) = self.holds.pop_front() {
-                        self.ripe = self.ripe.max(at);
+                        self.watermark = self.watermark.max(at);
                     }
                 }
             }
@@ -115,12 +117,12 @@ impl<S: Stream<Item = SourceMessage>> Ordered<S> {
 
     fn take(&mut self, messages: SourceMessage) {
         match messages {
-            SourceMessage::Begun => {
-                self.beginning = self.beginning.saturating_sub(1);
-                if self.beginning == 0 {
+            SourceMessage::Started => {
+                self.pending_sources = self.pending_sources.saturating_sub(1);
+                if self.pending_sources == 0 {
                     // Restart the hold period, so that this source's past events can still be
                     // merged in.
-                    let until = Instant::now() + HOLD;
+                    let until = Instant::now() + REORDER_DELAY;
                     self.holds.iter_mut().for_each(|hold| hold.0 = until);
                 }
             }
@@ -131,9 +133,9 @@ impl<S: Stream<Item = SourceMessage>> Ordered<S> {
                 self.has_ended = true;
             }
             SourceMessage::Event { at, line } => {
-                self.held.push(Reverse((at, self.came, line)));
-                self.came += 1;
-                self.holds.push_back((Instant::now() + HOLD, at));
+                self.held.push(Reverse((at, self.sequence, line)));
+                self.sequence += 1;
+                self.holds.push_back((Instant::now() + REORDER_DELAY, at));
             }
         }
     }
@@ -158,15 +160,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_past_of_all_sources_comes_in_its_order() {
+    async fn past_events_of_all_sources_are_merged_in_order() {
         let (others_are_through, wait) = tokio::sync::oneshot::channel();
-        let early = stream::iter([SourceMessage::Begun, event(2)]).chain(stream::once(async {
+        let early = stream::iter([SourceMessage::Started, event(2)]).chain(stream::once(async {
             others_are_through.send(()).unwrap();
             event(3)
         }));
         let late = stream::once(async {
             wait.await.unwrap();
-            SourceMessage::Begun
+            SourceMessage::Started
         });
         let late = late.chain(stream::iter([event(1), event(4)]));
         let messages = stream::select(early, late).chain(stream::pending());

@@ -27,7 +27,7 @@ use crate::HandlerResult;
 use crate::context::Api;
 
 /// Number of nodes that are queried concurrently.
-const AT_ONCE: usize = 32;
+const CONCURRENCY: usize = 32;
 pub(crate) const REGISTRY_AUTH: HeaderName = HeaderName::from_static("x-registry-auth");
 
 /// The images of one node.
@@ -69,7 +69,7 @@ pub(crate) async fn list(api: &Api) -> HandlerResult {
     let mut errors = Vec::new();
     for NodeImages {
         hostname, images, ..
-    } in stocks(api).await?
+    } in images_by_node(api).await?
     {
         match images {
             Ok(images) => rows.add(&hostname, images),
@@ -86,7 +86,7 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let state = api.read().await?;
     let mut results = futures::stream::iter(state.nodes().cloned())
         .map(|node| async move { (prune_node(api, &node, dry_run).await, node) })
-        .buffered(AT_ONCE);
+        .buffered(CONCURRENCY);
     let mut rows = ImageRows::default();
     let mut errors = Vec::new();
     while let Some((result, node)) = results.next().await {
@@ -119,9 +119,9 @@ async fn prune_node(
 pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
     api.check_policy(|policy| policy.change_image(name)).await?;
     let mut removed = ImageRemoved::default();
-    for stock in stocks(api).await? {
+    for stock in images_by_node(api).await? {
         let Ok(images) = &stock.images else { continue };
-        if !images.iter().any(|held| is_meant(held, name)) {
+        if !images.iter().any(|held| matches_reference(held, name)) {
             continue;
         }
         let hostname = stock.hostname;
@@ -143,15 +143,15 @@ pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
     reply::ok(&removed)
 }
 
-fn is_meant(held: &HeldImage, name: &str) -> bool {
+fn matches_reference(held: &HeldImage, name: &str) -> bool {
     let familiar = image::familiar(name);
     let hex = held.id.strip_prefix("sha256:").unwrap_or(&held.id);
     held.names.contains(&familiar) || held.id == name || (name.len() >= 12 && hex.starts_with(name))
 }
 
-async fn stocks(api: &Api) -> Result<Vec<NodeImages>, ApiError> {
+async fn images_by_node(api: &Api) -> Result<Vec<NodeImages>, ApiError> {
     let state = api.read().await?;
-    let stocks = futures::stream::iter(state.nodes().cloned()).map(|node| async move {
+    let images_by_node = futures::stream::iter(state.nodes().cloned()).map(|node| async move {
         let images = if node.responds() {
             api.control.images(node.id, &node.addr).await
         } else if node.is_down() {
@@ -166,5 +166,5 @@ async fn stocks(api: &Api) -> Result<Vec<NodeImages>, ApiError> {
             images,
         }
     });
-    Ok(stocks.buffered(AT_ONCE).collect().await)
+    Ok(images_by_node.buffered(CONCURRENCY).collect().await)
 }

@@ -94,8 +94,8 @@ impl<'a> Repository<'a> {
         reference: &str,
         limit: Duration,
     ) -> Result<Value, ApiError> {
-        let answer = timeout(limit, self.try_logins(reference)).await;
-        answer.unwrap_or_else(|_| {
+        let response = timeout(limit, self.try_logins(reference)).await;
+        response.unwrap_or_else(|_| {
             Err(ApiError::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 format!(

@@ -19,7 +19,7 @@ use crate::context::Api;
 /// Deadline for the registry's response when a local build takes precedence, so the response can
 /// only add a warning. It is short, so that a cluster without internet access does not wait for
 /// Docker Hub.
-const COURTESY_DEADLINE: Duration = Duration::from_secs(2);
+const ADVISORY_DEADLINE: Duration = Duration::from_secs(2);
 const CONFIG_TYPE: &str = "application/vnd.docker.container.image.v1+json";
 
 /// The image that a tag resolves to.
@@ -84,7 +84,7 @@ pub(crate) async fn resolve(
     let builds = resolver.builds();
     let is_certain = |holder: &&ImageHolder| resolver.origin(holder) == ImageOrigin::Local;
     let limit = if builds.iter().any(is_certain) {
-        COURTESY_DEADLINE
+        ADVISORY_DEADLINE
     } else {
         registry::DEADLINE
     };
@@ -148,7 +148,7 @@ impl<'a> Resolver<'a> {
         if let Some(build) = selected {
             let id = build.image;
             let node = &build.hostname;
-            let mut resolution = self.held_by(build);
+            let mut resolution = self.resolve_to_holder(build);
             resolution.warnings.push(format!(
                 "using {name}@{id}, which was built or loaded on node {node}, and not the image of \
                  that name in registry {host}: to use the registry's, run \"docker pull {name}\" on {node}"
@@ -224,7 +224,7 @@ impl<'a> Resolver<'a> {
         let (mut resolution, used) = match (deployed, tagged) {
             (Some((resolution, _)), _) => (resolution, "which is already deployed".to_owned()),
             (None, Some(holder)) => (
-                self.held_by(holder),
+                self.resolve_to_holder(holder),
                 format!("from node {}", holder.hostname),
             ),
             (None, None) => {
@@ -281,7 +281,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// Resolves the tag to the ID of the image on the node `selected`.
-    fn held_by(&self, selected: &ImageHolder) -> Resolution {
+    fn resolve_to_holder(&self, selected: &ImageHolder) -> Resolution {
         // Warn about a different image that the user may have meant: a newer one, or the one on
         // this node.
         let rival = self.holders.iter().find(|other| {

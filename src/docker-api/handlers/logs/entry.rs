@@ -199,18 +199,18 @@ mod tests {
     }
 
     fn cut(is_raw: bool, wire: &[u8]) -> Vec<Entry> {
-        let mut cutter = EntryDecoder::new(is_raw);
+        let mut decoder = EntryDecoder::new(is_raw);
         let mut found = Vec::new();
         for byte in wire {
-            cutter.add(&[*byte]);
-            found.extend(cutter.take());
+            decoder.add(&[*byte]);
+            found.extend(decoder.take());
         }
-        found.extend(cutter.rest());
+        found.extend(decoder.rest());
         found
     }
 
     #[test]
-    fn entries_are_whole_however_they_come() {
+    fn entries_are_reassembled_across_chunk_boundaries() {
         let mut wire = frame(&format!("{AT} one two\n"));
         wire.extend(frame("no time\n"));
         let wanted = [output(AT, "one two\n"), output("", "no time\n")];
@@ -224,17 +224,17 @@ mod tests {
 
     #[test]
     fn endless_lines_and_incomplete_entries_use_bounded_memory() {
-        let mut cutter = EntryDecoder::new(true);
-        cutter.add(&vec![b'\r'; 2 * MAX_LINE_BYTES + 1]);
-        let pieces: Vec<usize> = std::iter::from_fn(|| cutter.take())
+        let mut decoder = EntryDecoder::new(true);
+        decoder.add(&vec![b'\r'; 2 * MAX_LINE_BYTES + 1]);
+        let pieces: Vec<usize> = std::iter::from_fn(|| decoder.take())
             .map(|entry| entry.text.len())
             .collect();
         assert_eq!(pieces, [MAX_LINE_BYTES; 2]);
-        assert_eq!(cutter.rest(), Some(output("", "\r")));
-        let mut cutter = EntryDecoder::new(false);
-        cutter.add(&[1, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, b'x']);
-        assert_eq!(cutter.take().unwrap().origin, Origin::Daemon);
-        assert_eq!(cutter.take(), None);
+        assert_eq!(decoder.rest(), Some(output("", "\r")));
+        let mut decoder = EntryDecoder::new(false);
+        decoder.add(&[1, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, b'x']);
+        assert_eq!(decoder.take().unwrap().origin, Origin::Daemon);
+        assert_eq!(decoder.take(), None);
     }
 
     #[test]

@@ -17,17 +17,17 @@ use tokio::time::sleep;
 
 use super::entry::{Entry, Origin};
 use super::selection::may_write;
-use super::source::{Entries, Extent, Missing, Reader, Source, Written};
+use super::source::{Entries, Extent, Missing, Reader, Source, SourcedEntry};
 use crate::http::instant::seconds;
 
 /// Retry delay for a log that was interrupted or is not readable yet.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The set of tasks whose logs are followed.
-struct Following {
+struct LogFollower {
     subject: LogSubject,
     /// Maximum number of logs that are read concurrently.
-    most: usize,
+    max_logs: usize,
     reader: Reader,
     extent: Extent,
     states: watch::Receiver<Arc<State>>,
@@ -35,22 +35,22 @@ struct Following {
     known: BTreeMap<TaskId, Vec<ContainerId>>,
     /// Whether there may be containers that are not followed yet.
     continues: bool,
-    logs: SelectAll<BoxStream<'static, Written>>,
+    logs: SelectAll<BoxStream<'static, SourcedEntry>>,
 }
 
-/// Streams the entries of the subject's tasks until there can be no more. Tasks beyond the first `most` are skipped
+/// Streams the entries of the subject's tasks until there can be no more. Tasks beyond the first `max_logs` are skipped
 /// until others have exited.
 pub(super) fn follow(
     subject: LogSubject,
-    most: usize,
+    max_logs: usize,
     reader: Reader,
     extent: Extent,
-) -> impl Stream<Item = Written> + Send {
+) -> impl Stream<Item = SourcedEntry> + Send {
     let mut states = reader.control.watch_state();
     let state = states.borrow_and_update().clone();
-    let mut following = Following {
+    let mut following = LogFollower {
         subject,
-        most,
+        max_logs,
         reader,
         extent,
         states,
@@ -68,8 +68,8 @@ pub(super) fn follow(
     })
 }
 
-impl Following {
-    async fn next(&mut self) -> Option<Written> {
+impl LogFollower {
+    async fn next(&mut self) -> Option<SourcedEntry> {
         loop {
             let continues = self.continues;
             tokio::select! {
@@ -92,7 +92,7 @@ impl Following {
         let selection = &self.reader.selection;
         let tasks = self.subject.tasks(state);
         for task in tasks.iter().filter(|it| self.reader.may_read(state, it)) {
-            if self.logs.len() >= self.most {
+            if self.logs.len() >= self.max_logs {
                 break;
             }
             // A container can be started and replaced between two states.
@@ -104,7 +104,7 @@ impl Following {
                 if !known.contains(container.id) {
                     known.push(container.id.clone());
                     let source = Source::new(state, task, *container, selection);
-                    let log = one(source, self.reader.clone(), self.extent.clone());
+                    let log = follow_container(source, self.reader.clone(), self.extent.clone());
                     self.logs.push(log.boxed());
                 }
             }
@@ -122,7 +122,7 @@ impl Following {
 }
 
 /// The position in one container's log.
-struct Followed {
+struct LogCursor {
     source: Arc<Source>,
     reader: Reader,
     extent: Extent,
@@ -133,8 +133,12 @@ struct Followed {
 }
 
 /// Streams one container's log until it exits, and resumes it after interruptions.
-fn one(source: Source, reader: Reader, extent: Extent) -> impl Stream<Item = Written> + Send {
-    let followed = Followed {
+fn follow_container(
+    source: Source,
+    reader: Reader,
+    extent: Extent,
+) -> impl Stream<Item = SourcedEntry> + Send {
+    let followed = LogCursor {
         source: Arc::new(source),
         reader,
         extent,
@@ -145,11 +149,11 @@ fn one(source: Source, reader: Reader, extent: Extent) -> impl Stream<Item = Wri
     stream::unfold(followed, |mut followed| async move {
         let entry = followed.next().await?;
         let source = followed.source.clone();
-        Some((Written { source, entry }, followed))
+        Some((SourcedEntry { source, entry }, followed))
     })
 }
 
-impl Followed {
+impl LogCursor {
     async fn next(&mut self) -> Option<Entry> {
         loop {
             let Some(entries) = &mut self.entries else {

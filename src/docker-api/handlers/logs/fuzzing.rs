@@ -12,11 +12,11 @@ pub fn log(bytes: &[u8]) -> Option<()> {
         details: false,
         is_raw,
     };
-    let mut cutter = EntryDecoder::new(is_raw);
+    let mut decoder = EntryDecoder::new(is_raw);
     let mut entries = 0;
     for piece in log.chunks(700) {
-        cutter.add(piece);
-        while let Some(entry) = cutter.take() {
+        decoder.add(piece);
+        while let Some(entry) = decoder.take() {
             if entry.origin == Origin::Daemon {
                 return None;
             }

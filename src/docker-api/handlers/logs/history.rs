@@ -21,7 +21,7 @@ use super::merge::{Log, incomplete, merge};
 use super::retained::{self, Range, Scope};
 use super::selection::Selection;
 use super::source::{Extent, Missing, Reader, Source};
-use super::{AT_ONCE, LogRequest, check_streams};
+use super::{CONCURRENCY, LogRequest, check_streams};
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::instant::{instant, seconds};
@@ -104,7 +104,7 @@ pub(super) async fn open(
     };
     let results = stream::iter(sources)
         .map(|source| async move { (reader.open(&source, extent).await, source) })
-        .buffered(AT_ONCE);
+        .buffered(CONCURRENCY);
     let results: Vec<_> = results.collect().await;
     let containers = &reader.selection.containers;
     let mut listing = retained::Listing::default();

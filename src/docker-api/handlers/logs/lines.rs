@@ -15,7 +15,7 @@ use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::{State, Task};
 use tokio::time::{Instant, timeout_at};
 
-use super::AT_ONCE;
+use super::CONCURRENCY;
 use super::entry::{Entry, Origin, Style};
 use super::follow::follow;
 use super::history;
@@ -33,9 +33,9 @@ const MAX_CHARACTERS: usize = 2000;
 /// Maximum number of tasks whose logs are read together. The newest are chosen.
 const MAX_TASKS: usize = 200;
 /// Number of retained logs that are read concurrently.
-const RETAINED_AT_ONCE: usize = 8;
+const RETAINED_CONCURRENCY: usize = 8;
 /// In a search, this many lines of each log are scanned per requested line.
-const SEARCHED: usize = 10;
+const SEARCH_FACTOR: usize = 10;
 
 fn scope(query: &LogQuery) -> Scope {
     Scope {
@@ -46,18 +46,18 @@ fn scope(query: &LogQuery) -> Scope {
 }
 
 /// Returns the last matching lines in time order.
-pub(crate) async fn last_lines(api: &Api, want: &LogQuery) -> Vec<LogLine> {
-    let mut sources = sources(api, want);
+pub(crate) async fn last_lines(api: &Api, query: &LogQuery) -> Vec<LogLine> {
+    let mut sources = sources(api, query);
     let mut search = Search {
-        reader: reader(api, want),
-        text: want.text.to_lowercase(),
-        most: want.most,
-        is_alone: sources.len() == 1,
+        reader: reader(api, query),
+        text: query.text.to_lowercase(),
+        most: query.most,
+        is_single_log: sources.len() == 1,
         deadline: Instant::now() + DEADLINE,
     };
     let mut listing = Listing::default();
-    if !want.previous {
-        listing = retained::list(api, &scope(want), &search.reader.selection.containers).await;
+    if !query.previous {
+        listing = retained::list(api, &scope(query), &search.reader.selection.containers).await;
     }
     let retained: BTreeSet<String> = listing
         .logs
@@ -69,7 +69,7 @@ pub(crate) async fn last_lines(api: &Api, want: &LogQuery) -> Vec<LogLine> {
     search.deadline = Instant::now() + DEADLINE;
     let ends = stream::iter(sources)
         .map(|source| search.end_of(source))
-        .buffer_unordered(AT_ONCE);
+        .buffer_unordered(CONCURRENCY);
     let last = ends.fold(Vec::new(), |mut lines: Vec<LogLine>, end| {
         search.keep_last(&mut lines, end);
         std::future::ready(lines)
@@ -83,30 +83,30 @@ pub(crate) async fn last_lines(api: &Api, want: &LogQuery) -> Vec<LogLine> {
 /// Streams the matching lines from a given time on. Lines of different tasks may be out of order.
 pub(crate) fn follow_lines(
     api: &Api,
-    want: &LogQuery,
+    query: &LogQuery,
     since: Timestamp,
 ) -> BoxStream<'static, LogLine> {
-    if want.previous {
+    if query.previous {
         return stream::empty().boxed();
     }
-    let reader = reader(api, want);
+    let reader = reader(api, query);
     let extent = Extent {
         since: Some(seconds(since)),
         // Limit the backlog, in case the start time is long ago.
-        tail: Some(want.most.to_string()),
+        tail: Some(query.most.to_string()),
         follow: true,
         ..Extent::default()
     };
-    let logs = followed(&api.local_state(), &want.whose).into_iter();
+    let logs = subjects_to_follow(&api.local_state(), &query.subjects).into_iter();
     let logs = logs.map(|subject| {
         let reader = reader.clone();
         let extent = extent.clone();
         follow(subject, MAX_TASKS, reader, extent).boxed()
     });
     let control = api.control.clone();
-    let text = want.text.to_lowercase();
+    let text = query.text.to_lowercase();
     let written = stream::select_all(logs.collect::<Vec<_>>());
-    let scope = scope(want);
+    let scope = scope(query);
     let lines = written.filter_map(move |written| {
         let is_wanted = scope.has_revision_of(&control.local_state(), &written.source.task);
         let line = labelled(
@@ -119,13 +119,13 @@ pub(crate) fn follow_lines(
 }
 
 /// Streams the complete logs as `TIME NAME TEXT`.
-pub(crate) async fn all_lines(api: &Api, want: &LogQuery) -> BoxStream<'static, Bytes> {
-    let reader = reader(api, want);
+pub(crate) async fn all_lines(api: &Api, query: &LogQuery) -> BoxStream<'static, Bytes> {
+    let reader = reader(api, query);
     let opened = history::open(
         api,
         &reader,
-        sources(api, want),
-        &scope(want),
+        sources(api, query),
+        &scope(query),
         Range::default(),
     )
     .await;
@@ -138,26 +138,26 @@ pub(crate) async fn all_lines(api: &Api, want: &LogQuery) -> BoxStream<'static, 
     merge(logs, style, opened.missing).await.boxed()
 }
 
-fn selection(want: &LogQuery) -> Selection {
+fn selection(query: &LogQuery) -> Selection {
     Selection {
-        containers: match want.container.as_str() {
+        containers: match query.container.as_str() {
             "" => Containers::All,
             name => Containers::Named(name.to_owned()),
         },
-        previous: want.previous,
+        previous: query.previous,
     }
 }
 
-fn reader(api: &Api, want: &LogQuery) -> Reader {
+fn reader(api: &Api, query: &LogQuery) -> Reader {
     let streams = Query::parse(Some("stdout=1&stderr=1"));
-    Reader::new(api, &streams, selection(want))
+    Reader::new(api, &streams, selection(query))
 }
 
-fn sources(api: &Api, want: &LogQuery) -> Vec<Source> {
+fn sources(api: &Api, query: &LogQuery) -> Vec<Source> {
     let state = api.local_state();
-    let tasks = newest(&state, &want.whose).into_iter();
-    let selection = selection(want);
-    let scope = scope(want);
+    let tasks = newest(&state, &query.subjects).into_iter();
+    let selection = selection(query);
+    let scope = scope(query);
     tasks
         .filter(|task| scope.has_revision_of(&state, task))
         .flat_map(|task| Source::of_task(&state, &task, &selection))
@@ -165,8 +165,8 @@ fn sources(api: &Api, want: &LogQuery) -> Vec<Source> {
 }
 
 /// Returns the subjects' newest tasks, without duplicates, up to the limit.
-fn newest(state: &State, whose: &[LogSubject]) -> Vec<Arc<Task>> {
-    let tasks = whose.iter().flat_map(|subject| subject.tasks(state));
+fn newest(state: &State, subjects: &[LogSubject]) -> Vec<Arc<Task>> {
+    let tasks = subjects.iter().flat_map(|subject| subject.tasks(state));
     let tasks: BTreeMap<TaskId, Arc<Task>> = tasks.map(|task| (task.id, task)).collect();
     let mut tasks: Vec<Arc<Task>> = tasks.into_values().collect();
     tasks.sort_by_key(|task| Reverse(task.meta.created_at));
@@ -175,13 +175,13 @@ fn newest(state: &State, whose: &[LogSubject]) -> Vec<Arc<Task>> {
 }
 
 /// Returns the subjects to follow. If they have too many tasks, only the newest are followed.
-fn followed(state: &State, whose: &[LogSubject]) -> Vec<LogSubject> {
-    let tasks = whose.iter().map(|subject| subject.tasks(state).len());
+fn subjects_to_follow(state: &State, subjects: &[LogSubject]) -> Vec<LogSubject> {
+    let tasks = subjects.iter().map(|subject| subject.tasks(state).len());
     if tasks.sum::<usize>() > MAX_TASKS {
-        let newest = newest(state, whose).into_iter();
+        let newest = newest(state, subjects).into_iter();
         newest.map(|task| LogSubject::Task(task.id)).collect()
     } else {
-        whose.to_vec()
+        subjects.to_vec()
     }
 }
 
@@ -192,7 +192,7 @@ struct Search {
     text: String,
     most: usize,
     /// Whether there is only one log.
-    is_alone: bool,
+    is_single_log: bool,
     deadline: Instant,
 }
 
@@ -210,7 +210,7 @@ impl Search {
         let read = async {
             let mut ends = stream::iter(listing.logs)
                 .map(|log| async move { (log.last_at(), self.end_of_retained(log).await) })
-                .buffered(RETAINED_AT_ONCE);
+                .buffered(RETAINED_CONCURRENCY);
             while let Some((last_at, end)) = ends.next().await {
                 if lines.len() >= self.most && lines.first().is_some_and(|it| it.at > last_at) {
                     break;
@@ -279,7 +279,7 @@ impl Search {
         let depth = if self.text.is_empty() {
             self.most
         } else {
-            self.most * SEARCHED
+            self.most * SEARCH_FACTOR
         };
         let extent = Extent {
             tail: Some(depth.to_string()),
@@ -298,7 +298,7 @@ impl Search {
             let mut entries = match self.reader.open(&source, &extent).await {
                 Ok(entries) => entries.take(depth),
                 // Among many tasks, removed containers are normal and not worth a notice.
-                Err(Missing::Gone) if !self.is_alone => return,
+                Err(Missing::Gone) if !self.is_single_log => return,
                 Err(Missing::Gone) => {
                     lines.push_back(missing("its container and logs were removed"));
                     return;
@@ -338,7 +338,7 @@ fn line(task: TaskId, entry: &Entry, before: Timestamp) -> LogLine {
         source_name: String::new(),
         container: String::new(),
         at: entry.time().unwrap_or(before),
-        text: readable(&String::from_utf8_lossy(&entry.text)),
+        text: strip_control_sequences(&String::from_utf8_lossy(&entry.text)),
         is_missing: entry.origin == Origin::Daemon,
     }
 }
@@ -356,7 +356,7 @@ fn contains(line: &LogLine, text: &str) -> bool {
 }
 
 /// Strips ANSI escape sequences and control characters.
-fn readable(text: &str) -> String {
+fn strip_control_sequences(text: &str) -> String {
     let mut shown = String::new();
     let mut chars = text.trim_end().chars().take(MAX_CHARACTERS);
     while let Some(char) = chars.next() {
@@ -379,20 +379,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn colours_of_terminals_are_left_out() {
+    fn ansi_escape_sequences_are_stripped() {
         for (written, shown) in [
             ("plain\ttext \r\n", "plain\ttext"),
             ("\u{1b}[1;31mred\u{1b}[0m and not", "red and not"),
             ("\u{1b}[", ""),
             ("\u{1b}cgone\u{7}", "gone"),
         ] {
-            assert_eq!(readable(written), shown, "{written:?}");
+            assert_eq!(strip_control_sequences(written), shown, "{written:?}");
         }
-        assert_eq!(readable(&"x".repeat(5000)).len(), MAX_CHARACTERS);
+        assert_eq!(
+            strip_control_sequences(&"x".repeat(5000)).len(),
+            MAX_CHARACTERS
+        );
     }
 
     #[test]
-    fn a_line_has_its_time_or_that_of_the_one_before() {
+    fn line_without_timestamp_inherits_the_previous_one() {
         let entry = |at: &str| Entry {
             origin: Origin::Output,
             at: at.to_owned().into(),

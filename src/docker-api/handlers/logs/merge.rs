@@ -25,7 +25,7 @@ struct Merged {
     /// A min-heap of the timestamp of each log's next entry, with the log's index.
     order: BinaryHeap<Reverse<(Bytes, usize)>>,
     /// The log whose entry was sent last. Its next entry has not been read yet.
-    taken: Option<usize>,
+    last_sent: Option<usize>,
     style: Style,
     /// The incomplete logs, with the reasons.
     missing: Vec<String>,
@@ -42,7 +42,7 @@ pub(super) struct Log {
     /// The latest timestamp, which entries without one inherit.
     at: Bytes,
     /// The error, if the log is incomplete.
-    broken: Option<String>,
+    error: Option<String>,
     /// Whether its first entry is read only when the merge has reached `at`.
     is_deferred: bool,
     /// If set, other entries are skipped.
@@ -60,12 +60,12 @@ pub(super) async fn merge(
     let mut merged = Merged {
         order: BinaryHeap::with_capacity(logs.len()),
         logs,
-        taken: None,
+        last_sent: None,
         style,
         missing,
     };
-    for place in 0..merged.logs.len() {
-        merged.put_in_order(place);
+    for index in 0..merged.logs.len() {
+        merged.enqueue(index);
     }
     stream::unfold(merged, |mut merged| async move {
         let written = merged.next().await?;
@@ -81,7 +81,7 @@ impl Log {
             entries,
             next: None,
             at: Bytes::new(),
-            broken: None,
+            error: None,
             is_deferred: false,
             pattern: None,
         }
@@ -131,11 +131,11 @@ impl Log {
             Ok(Some(Ok(entry))) => Some(entry),
             Ok(None) => None,
             Ok(Some(Err(why))) => {
-                self.broken = Some(why);
+                self.error = Some(why);
                 None
             }
             Err(_) => {
-                self.broken = Some(format!(
+                self.error = Some(format!(
                     "no data received for {} s",
                     ENTRY_DEADLINE.as_secs()
                 ));
@@ -148,15 +148,15 @@ impl Log {
 impl Merged {
     async fn next(&mut self) -> Option<Bytes> {
         loop {
-            if let Some(place) = self.taken.take() {
-                self.logs.get_mut(place)?.advance().await;
-                self.put_in_order(place);
+            if let Some(index) = self.last_sent.take() {
+                self.logs.get_mut(index)?.advance().await;
+                self.enqueue(index);
             }
-            let Some(Reverse((_, place))) = self.order.pop() else {
+            let Some(Reverse((_, index))) = self.order.pop() else {
                 break;
             };
-            self.taken = Some(place);
-            let log = self.logs.get(place)?;
+            self.last_sent = Some(index);
+            let log = self.logs.get(index)?;
             // A deferred log has no entry yet.
             if let Some(entry) = &log.next {
                 return Some(self.style.write(entry, &log.details));
@@ -166,18 +166,18 @@ impl Merged {
         (!missing.is_empty()).then(|| self.style.write(&incomplete(&missing), ""))
     }
 
-    fn put_in_order(&mut self, place: usize) {
-        let Some(log) = self.logs.get_mut(place) else {
+    fn enqueue(&mut self, index: usize) {
+        let Some(log) = self.logs.get_mut(index) else {
             return;
         };
-        if let Some(why) = log.broken.take() {
+        if let Some(why) = log.error.take() {
             self.missing.push(format!("{}: {why}", log.name));
         }
         if let Some(entry) = log.next.as_ref().filter(|it| !it.at.is_empty()) {
             log.at = entry.at.clone();
         }
         if log.next.is_some() || log.is_deferred {
-            self.order.push(Reverse((log.at.clone(), place)));
+            self.order.push(Reverse((log.at.clone(), index)));
         }
     }
 }

@@ -34,7 +34,7 @@ use crate::{Body, HandlerResult};
 use swarmr_http_server::logs::LogSubject;
 
 /// Number of logs that are opened concurrently.
-const AT_ONCE: usize = 64;
+const CONCURRENCY: usize = 64;
 /// The first API version in which the content type distinguishes multiplexed from raw streams.
 const MULTIPLEXED_SINCE: ApiVersion = ApiVersion::new(1, 42);
 
@@ -163,7 +163,7 @@ impl LogRequest {
     async fn open(&self) -> (Vec<Log>, Vec<(String, Missing)>) {
         let opened = stream::iter(self.sources.clone())
             .map(|source| self.open_one(source))
-            .buffered(AT_ONCE)
+            .buffered(CONCURRENCY)
             .collect::<Vec<_>>();
         let mut logs = Vec::new();
         let mut missing = Vec::new();

@@ -13,7 +13,7 @@ use swarmr_spec::namespace::{DEFAULT, NamespaceRoles};
 use swarmr_spec::{ServiceId, Timestamp};
 use swarmr_state::{ClusterVersion, Node, Service, State, Task};
 
-use super::AT_ONCE;
+use super::CONCURRENCY;
 use super::entry::{Entry, EntryDecoder, Origin};
 use super::selection::Containers;
 use super::source::{Entries, task_details};
@@ -138,7 +138,7 @@ pub(super) async fn list(api: &Api, scope: &Scope, containers: &Containers) -> L
             let filter = LogFilter::Named(names.clone());
             async move { (api.control.retained_logs(&node, filter).await, node) }
         })
-        .buffered(AT_ONCE);
+        .buffered(CONCURRENCY);
     while let Some((result, node)) = results.next().await {
         match result {
             Ok(mut logs) => {

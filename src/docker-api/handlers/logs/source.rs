@@ -26,7 +26,7 @@ use crate::context::Api;
 use crate::engine::Engine;
 
 /// Deadline for an engine to start a stream.
-const BEGIN_DEADLINE: Duration = Duration::from_secs(5);
+const RESPONSE_START_DEADLINE: Duration = Duration::from_secs(5);
 const MAX_REFUSAL_BYTES: usize = 64 << 10;
 const ATTRIBUTE_OPTIONS: [&str; 5] = ["labels", "labels-regex", "env", "env-regex", "tag"];
 
@@ -69,7 +69,7 @@ pub(super) struct Source {
 
 /// An entry and its source.
 #[derive(Debug, Clone)]
-pub(super) struct Written {
+pub(super) struct SourcedEntry {
     pub(super) source: Arc<Source>,
     pub(super) entry: Entry,
 }
@@ -179,12 +179,12 @@ impl Reader {
         if source.has_attributes {
             path.push_str("&details=1");
         }
-        let answer = engine.stream(&path, BEGIN_DEADLINE).await;
-        let answer = answer.map_err(|error| Missing::Unreadable(error.to_string()))?;
-        match answer.status() {
+        let response = engine.stream(&path, RESPONSE_START_DEADLINE).await;
+        let response = response.map_err(|error| Missing::Unreadable(error.to_string()))?;
+        match response.status() {
             StatusCode::NOT_FOUND => Err(Missing::Gone),
-            status if status.is_success() => Ok(entries(answer.into_body(), source)),
-            _ => Err(Missing::Unreadable(refusal(answer.into_body()).await)),
+            status if status.is_success() => Ok(entries(response.into_body(), source)),
+            _ => Err(Missing::Unreadable(refusal(response.into_body()).await)),
         }
     }
 
@@ -205,7 +205,7 @@ impl Reader {
 /// Extracts the message from an engine's error response.
 async fn refusal(body: Incoming) -> String {
     let read = tokio::time::timeout(
-        BEGIN_DEADLINE,
+        RESPONSE_START_DEADLINE,
         Limited::new(body, MAX_REFUSAL_BYTES).collect(),
     );
     let bytes = match read.await {
@@ -230,18 +230,18 @@ fn entries(body: Incoming, source: &Source) -> Entries {
 
 fn cut(body: Incoming, is_raw: bool) -> Entries {
     let read = (Some(body), EntryDecoder::new(is_raw));
-    Box::pin(stream::unfold(read, |(mut body, mut cutter)| async move {
+    Box::pin(stream::unfold(read, |(mut body, mut decoder)| async move {
         loop {
-            if let Some(entry) = cutter.take() {
+            if let Some(entry) = decoder.take() {
                 return Some(match entry.origin {
                     Origin::Daemon => (Err(in_words(&entry)), (None, EntryDecoder::new(true))),
-                    _ => (Ok(entry), (body, cutter)),
+                    _ => (Ok(entry), (body, decoder)),
                 });
             }
             match body.as_mut()?.frame().await {
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {
-                        cutter.add(&data);
+                        decoder.add(&data);
                     }
                 }
                 Some(Err(error)) => {
@@ -249,8 +249,8 @@ fn cut(body: Incoming, is_raw: bool) -> Entries {
                     return Some((broken, (None, EntryDecoder::new(true))));
                 }
                 None => {
-                    let rest = cutter.rest()?;
-                    return Some((Ok(rest), (None, cutter)));
+                    let rest = decoder.rest()?;
+                    return Some((Ok(rest), (None, decoder)));
                 }
             }
         }

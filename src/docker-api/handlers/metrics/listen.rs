@@ -30,7 +30,7 @@ const IDLE: Duration = Duration::from_secs(300);
 /// Delay before binding again if the port is in use.
 const RETRY: Duration = Duration::from_secs(5);
 /// How long a response is cached, so that unauthenticated clients cannot keep a manager busy.
-const GOOD_FOR: Duration = Duration::from_secs(1);
+const CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// The cached responses, without and with per-task metrics.
 type ResponseCache = [Mutex<Option<(Instant, Bytes)>>; 2];
@@ -108,7 +108,7 @@ async fn answer(api: &Api, cache: &ResponseCache, request: Request<Incoming>) ->
     let last = if by_task { of_tasks } else { of_services };
     // Concurrent requests wait here and share the result.
     let mut last = last.lock().await;
-    let (at, text) = match last.take().filter(|(at, _)| at.elapsed() < GOOD_FOR) {
+    let (at, text) = match last.take().filter(|(at, _)| at.elapsed() < CACHE_TTL) {
         Some(cache) => cache,
         None => {
             let text = super::text(api, by_task).await.into();

@@ -77,11 +77,11 @@ pub(super) async fn engine_networks(api: &Api, filters: Option<&str>) -> Vec<Val
         Some(filters) if !filters.is_empty() => format!("/networks?filters={}", encode(filters)),
         _ => "/networks".to_owned(),
     };
-    let answer = api
+    let response = api
         .engine
         .ask(Method::GET, &path, HeaderMap::new(), ENGINE_DEADLINE)
         .await;
-    match answer {
+    match response {
         Ok((StatusCode::OK, Value::Array(mut networks))) => {
             networks.retain(|network| !is_ours(network) && !is_docker_swarms(network));
             networks.iter_mut().for_each(complete_network);

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 pub(crate) use self::attach::{connect, create_container, register_started};
 pub(crate) use self::catalog::Catalog;
 use self::engine::{engine_networks, instance, pass_to_engine, require_admin};
-pub(crate) use self::prune::{prune, pruned};
+pub(crate) use self::prune::{prune, replay_prune};
 pub(crate) use self::translate::Translation;
 use swarmr_api_types as wire;
 use swarmr_api_types::{ErrorCode, NetworkCreate, NetworkCreated};
@@ -36,13 +36,13 @@ use crate::{HandlerResult, admit};
 
 /// How long the removal of a network waits for the tasks on it to stop: twice the default grace
 /// period.
-const TASKS_STOP_WITHIN: Duration = Duration::from_secs(20);
+const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Deadline for a node to report that a standalone container has stopped.
-const REPORT_WITHIN: Duration = Duration::from_secs(3);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(req.query.get("filters"), filters::NETWORKS)?;
-    filters.check_words("type", &["custom", "builtin"])?;
+    filters.check_allowed_values("type", &["custom", "builtin"])?;
     let dangling = filters.flag("dangling")?;
     let catalog = Catalog::read(api).await;
     let mut networks: Vec<_> = compute::in_place(|| {
@@ -173,18 +173,18 @@ fn release_limit(state: &State, id: NetworkId) -> Option<Duration> {
         return None;
     }
     Some(if tasks.is_empty() {
-        REPORT_WITHIN
+        REPORT_TIMEOUT
     } else {
-        TASKS_STOP_WITHIN
+        TASK_STOP_TIMEOUT
     })
 }
 
 fn matches_filters(network: &wire::Network, filters: &Filters) -> bool {
     let labels = network.labels.clone().unwrap_or_default();
     // Unlike other objects, networks match on any part of their id and name.
-    filters.fits_part("id", &network.id)
-        && filters.fits_part("name", &network.name)
-        && filters.fits_labels("label", &labels)
+    filters.matches_substring("id", &network.id)
+        && filters.matches_substring("name", &network.name)
+        && filters.matches_labels("label", &labels)
         && filters.fits("driver", |driver| driver == network.driver)
         && filters.fits("scope", |scope| scope == "swarm")
         && filters.fits("type", |kind| kind == "custom")

@@ -63,7 +63,7 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
 
 /// Rebuilds the response of an earlier prune request from the audit log. It lists the cluster
 /// networks that the request removed.
-pub(crate) fn pruned(state: &State, operation: OperationId) -> HandlerResult {
+pub(crate) fn replay_prune(state: &State, operation: OperationId) -> HandlerResult {
     let steps = (0..).map_while(|step| state.trail().find(operation.step(step)));
     let removed = steps.filter(|entry| entry.record.refused.is_none());
     let networks_deleted = removed.map(|entry| entry.record.name.clone()).collect();
@@ -108,6 +108,6 @@ fn is_selected(network: &wire::Network, filters: &Filters, until: Option<Timesta
     !network.ingress
         && !network.config_only
         && until.is_none_or(|until| network.created < until)
-        && filters.fits_labels("label", &labels)
+        && filters.matches_labels("label", &labels)
         && !spared.iter().any(|label| has_label(&labels, label))
 }

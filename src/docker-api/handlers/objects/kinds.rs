@@ -16,7 +16,7 @@ use super::ObjectSpec;
 
 impl ObjectSpec for NamespaceSpec {
     const KIND: ObjectKind = ObjectKind::Namespace;
-    type Shown = namespace::Namespace;
+    type Rendered = namespace::Namespace;
 
     fn name(&self) -> &str {
         &self.name
@@ -34,7 +34,7 @@ impl ObjectSpec for NamespaceSpec {
         state.namespace(name).is_some()
     }
 
-    fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Shown> {
+    fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Rendered> {
         let wanted = state.namespaces().filter(|it| is_wanted(&it.spec));
         wanted.map(|it| namespace::render(it, state)).collect()
     }
@@ -70,7 +70,7 @@ impl ObjectSpec for NamespaceSpec {
 
 impl ObjectSpec for SelectorServiceSpec {
     const KIND: ObjectKind = ObjectKind::SelectorService;
-    type Shown = selector::SelectorService;
+    type Rendered = selector::SelectorService;
 
     fn name(&self) -> &str {
         &self.name
@@ -88,7 +88,7 @@ impl ObjectSpec for SelectorServiceSpec {
         state.selector_service(name).is_some()
     }
 
-    fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Shown> {
+    fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Rendered> {
         let wanted = state.selector_services().filter(|it| is_wanted(&it.spec));
         wanted.map(|it| selector::render(it, state)).collect()
     }
@@ -134,7 +134,7 @@ impl ObjectSpec for SelectorServiceSpec {
 
 impl ObjectSpec for NetworkPolicySpec {
     const KIND: ObjectKind = ObjectKind::NetworkPolicy;
-    type Shown = network_policy::NetworkPolicy;
+    type Rendered = network_policy::NetworkPolicy;
 
     fn name(&self) -> &str {
         &self.name
@@ -152,7 +152,7 @@ impl ObjectSpec for NetworkPolicySpec {
         state.network_policy(name).is_some()
     }
 
-    fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Shown> {
+    fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Rendered> {
         let wanted = state.network_policies().filter(|it| is_wanted(&it.spec));
         network_policy::render_all(wanted.map(|it| &**it), state)
     }

@@ -28,7 +28,7 @@ use crate::http::lenient;
 trait ObjectSpec: DeserializeOwned + Send + Sync {
     const KIND: ObjectKind;
     /// The object as the API returns it.
-    type Shown: Serialize + Send;
+    type Rendered: Serialize + Send;
 
     fn name(&self) -> &str;
 
@@ -39,7 +39,7 @@ trait ObjectSpec: DeserializeOwned + Send + Sync {
     fn exists(state: &State, name: &str) -> bool;
 
     /// Converts the objects whose specs `is_wanted` accepts.
-    fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Shown>;
+    fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Rendered>;
 
     /// Resolves the names in the spec. Returns warnings about probable mistakes.
     fn resolve(&mut self, state: &State) -> Result<Vec<String>, ApiError>;
@@ -72,8 +72,8 @@ async fn perform<S: ObjectSpec>(
             let filters = Filters::parse(req.query.get("filters"), filters::OBJECTS)?;
             let state = api.read().await?;
             let fits = |spec: &S| {
-                filters.fits_part("name", spec.name())
-                    && filters.fits_labels("label", spec.labels())
+                filters.matches_substring("name", spec.name())
+                    && filters.matches_labels("label", spec.labels())
             };
             compute::run(|| reply::ok(&S::render(&state, fits))).await
         }

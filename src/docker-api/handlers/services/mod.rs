@@ -62,7 +62,7 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let id = ServiceId::from_bits(api.control.fresh_id());
     let login = login(&req.headers, &spec.task_template.container_spec.image);
     let state = api.local_state();
-    warnings.extend(mistakes(&state, &spec));
+    warnings.extend(reference_warnings(&state, &spec));
     warnings.extend(volumes::warnings(&state, id, &spec));
     warnings.extend(image_warnings(api, &spec));
     let missing = mounts::missing(api, &spec);
@@ -162,7 +162,7 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     warnings.extend(image_warnings(api, next));
     if matches!(change, ServiceChange::Spec(_)) {
         warnings.extend(request_warnings);
-        warnings.extend(mistakes(&state, next));
+        warnings.extend(reference_warnings(&state, next));
         warnings.extend(admission::autoscale::replica_notice(
             &service, next, version,
         ));
@@ -190,7 +190,7 @@ fn image_warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
 }
 
 /// Returns warnings about the objects that a spec refers to.
-fn mistakes(state: &State, spec: &ServiceSpec) -> Vec<String> {
+fn reference_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = Vec::new();
     for reference in swarmr_control::status::missing_references(state, spec) {
         warnings.push(format!(
@@ -237,12 +237,12 @@ async fn change(
     resolve_networks(api, &mut spec).await?;
     admission::ports::check_reserved(&spec, &api.control.local_state())?;
     // A client that knows only Docker's fields drops swarmr's extensions, so keep the stored ones.
-    let knows_ours = spec.swarmr.is_some();
-    if !knows_ours && let Some(mut own) = service.spec.swarmr.clone() {
+    let client_knows_extension = spec.swarmr.is_some();
+    if !client_knows_extension && let Some(mut own) = service.spec.swarmr.clone() {
         own.keep_ports_of(spec.ports());
         spec.swarmr = Some(own);
     }
-    admission::autoscale::scale_changed(&mut spec, service, knows_ours)?;
+    admission::autoscale::scale_changed(&mut spec, service, client_knows_extension)?;
     admission::namespaces::apply_defaults(&mut spec, &api.local_state())?;
     Ok((ServiceChange::Spec(spec), warnings))
 }
@@ -373,14 +373,14 @@ fn spec_after<'a>(service: &'a Service, change: &'a ServiceChange) -> &'a Servic
 }
 
 fn fits(service: &Service, filters: &Filters) -> bool {
-    filters.fits_start("id", &service.id.to_string())
-        && filters.fits_start("name", service.name())
-        && filters.fits_swarm_labels("label", &service.spec.labels)
-        && filters.fits("mode", |mode| mode_word(&service.spec.mode) == mode)
+    filters.matches_prefix("id", &service.id.to_string())
+        && filters.matches_prefix("name", service.name())
+        && filters.matches_swarm_labels("label", &service.spec.labels)
+        && filters.fits("mode", |mode| mode_name(&service.spec.mode) == mode)
         && filters.fits("runtime", |runtime| runtime == "container")
 }
 
-const fn mode_word(mode: &Mode) -> &'static str {
+const fn mode_name(mode: &Mode) -> &'static str {
     match mode {
         Mode::Replicated(_) => "replicated",
         Mode::Global(_) => "global",

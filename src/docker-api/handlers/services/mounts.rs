@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::context::Api;
 
 /// Number of nodes that are queried concurrently.
-const AT_ONCE: usize = 32;
+const CONCURRENCY: usize = 32;
 /// Deadline for the check. Nodes that have not responded by then produce no warning.
 const DEADLINE: Duration = Duration::from_secs(1);
 /// Maximum number of nodes that a warning names.
@@ -82,19 +82,19 @@ async fn check_nodes(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> 
             (name(&node).to_owned(), missing.await.unwrap_or_default())
         }
     });
-    let mut answers = std::pin::pin!(req.buffer_unordered(AT_ONCE));
-    let mut lacking: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut responses = std::pin::pin!(req.buffer_unordered(CONCURRENCY));
+    let mut missing_by_path: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let all = async {
-        while let Some((node, missing)) = answers.next().await {
+        while let Some((node, missing)) = responses.next().await {
             for path in missing {
-                lacking.entry(path).or_default().push(node.clone());
+                missing_by_path.entry(path).or_default().push(node.clone());
             }
         }
     };
     // On timeout, report the results so far.
     let _ = timeout(DEADLINE, all).await;
-    let lacking = lacking.into_iter();
-    lacking
+    let missing_by_path = missing_by_path.into_iter();
+    missing_by_path
         .map(|(path, nodes)| {
             format!(
                 "bind mount source {path} does not exist on {}: tasks scheduled there will be rejected; create it, or \

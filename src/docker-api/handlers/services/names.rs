@@ -1,12 +1,12 @@
 //! Generated names for unnamed services.
 
-const MANNERS: [&str; 32] = [
+const ADJECTIVES: [&str; 32] = [
     "amber", "ample", "bold", "brisk", "calm", "clear", "crisp", "deft", "eager", "early", "fair",
     "fleet", "fresh", "gentle", "glad", "golden", "hardy", "keen", "kind", "light", "lively",
     "merry", "neat", "plain", "quick", "quiet", "ready", "sharp", "steady", "swift", "warm",
     "wise",
 ];
-const THINGS: [&str; 32] = [
+const NOUNS: [&str; 32] = [
     "acorn", "anchor", "badger", "beacon", "birch", "brook", "cedar", "comet", "falcon", "fern",
     "finch", "harbor", "hazel", "heron", "island", "juniper", "kestrel", "lantern", "maple",
     "meadow", "otter", "pebble", "pine", "plover", "quarry", "raven", "river", "sparrow", "summit",
@@ -15,12 +15,12 @@ const THINGS: [&str; 32] = [
 
 /// Derives one of 102,400 names from the bits: two words and two digits.
 pub(crate) fn generated(bits: u128) -> String {
-    let place = |shift: u32, len: usize| ((bits >> shift) % len as u128) as usize;
+    let index = |shift: u32, len: usize| ((bits >> shift) % len as u128) as usize;
     format!(
         "{}_{}{:02}",
-        MANNERS[place(0, MANNERS.len())],
-        THINGS[place(32, THINGS.len())],
-        place(64, 100)
+        ADJECTIVES[index(0, ADJECTIVES.len())],
+        NOUNS[index(32, NOUNS.len())],
+        index(64, 100)
     )
 }
 

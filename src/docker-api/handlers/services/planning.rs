@@ -15,7 +15,7 @@ use swarmr_spec::ServiceId;
 use swarmr_state::command::ServiceChange;
 use swarmr_state::{Op, Service, State};
 
-use super::{actions, change, mistakes, mounts, new_service, spec_after};
+use super::{actions, change, mounts, new_service, reference_warnings, spec_after};
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::images::resolve_forced_update;
@@ -23,16 +23,19 @@ use crate::handlers::volumes;
 
 /// Explains why a service's tasks are pending.
 pub(crate) async fn explain(api: &Api, name: &str) -> HandlerResult {
-    let whole = api.read_unrestricted().await?;
-    let service = api.restrict(whole.clone()).find_service(name)?.clone();
-    reply::ok(&explanation(api, &whole, &service).await)
+    let unrestricted = api.read_unrestricted().await?;
+    let service = api
+        .restrict(unrestricted.clone())
+        .find_service(name)?
+        .clone();
+    reply::ok(&explanation(api, &unrestricted, &service).await)
 }
 
 /// Explains a service that the caller may see, in the state of the `whole` cluster.
-pub(crate) async fn explanation(api: &Api, whole: &State, service: &Service) -> Explanation {
-    let service = whole.service(service.id).map_or(service, |it| &**it);
-    let mut explanation = compute::run(|| api.control.explain(whole, service)).await;
-    explanation.scaling = api.control.scaling(whole, service).await;
+pub(crate) async fn explanation(api: &Api, unrestricted: &State, service: &Service) -> Explanation {
+    let service = unrestricted.service(service.id).map_or(service, |it| &**it);
+    let mut explanation = compute::run(|| api.control.explain(unrestricted, service)).await;
+    explanation.scaling = api.control.scaling(unrestricted, service).await;
     let waiting = explanation.waiting.iter_mut().flat_map(|waiting| {
         let failures = waiting.nodes.iter_mut().flat_map(|it| &mut it.obstacles);
         let reasons = failures.map(|it| &mut it.reason);
@@ -47,8 +50,8 @@ pub(crate) async fn explanation(api: &Api, whole: &State, service: &Service) -> 
 
 /// Performs a dry run of an update or, without a name, of a creation.
 pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -> HandlerResult {
-    let whole = api.read_unrestricted().await?;
-    let state = api.restrict(Arc::clone(&whole));
+    let unrestricted = api.read_unrestricted().await?;
+    let state = api.restrict(Arc::clone(&unrestricted));
     let mut image_warnings = Vec::new();
     let mut of_spec = Vec::new();
     let (id, name, missing, op) = match name {
@@ -66,7 +69,7 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
             let service = state.find_service(name)?.clone();
             let (missing, op) = match req.query.get("steer") {
                 Some(verb) => {
-                    let op = actions::change(&state, &service, steer_verb(verb)?, &req.query)?;
+                    let op = actions::change(&state, &service, parse_verb(verb)?, &req.query)?;
                     (mounts::missing(api, &service.spec), op)
                 }
                 None if super::is_workload_update(req, &service) => {
@@ -92,8 +95,8 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
             (service.id, service.name().to_owned(), missing, op)
         }
     };
-    api.authorize_unrestricted(&op, &whole)?;
-    RequestContext::admit(&op, &whole)?;
+    api.authorize_unrestricted(&op, &unrestricted)?;
+    RequestContext::admit(&op, &unrestricted)?;
     let may_mount = api.authorize(&op).is_ok();
     let written = match &op {
         Op::CreateService { spec, .. } => Some(&**spec),
@@ -104,21 +107,21 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
         _ => None,
     };
     if let Some(spec) = written {
-        of_spec.extend(mistakes(&state, spec));
+        of_spec.extend(reference_warnings(&state, spec));
         of_spec.extend(volumes::warnings(&state, id, spec));
     }
-    let rehearsal = compute::dry_run(|| api.control.rehearse(&whole, op, (id, &name))).await;
-    let mut rehearsal = rehearsal.map_err(|rejected| api.conceal_rejection(rejected))?;
-    conceal_dry_run(api, &mut rehearsal);
+    let dry_run = compute::dry_run(|| api.control.rehearse(&unrestricted, op, (id, &name))).await;
+    let mut dry_run = dry_run.map_err(|rejected| api.conceal_rejection(rejected))?;
+    conceal_dry_run(api, &mut dry_run);
     if may_mount {
-        rehearsal.warnings.extend(missing.await);
+        dry_run.warnings.extend(missing.await);
     }
-    rehearsal.warnings.extend(of_spec);
-    rehearsal.warnings.extend(image_warnings);
-    reply::ok(&rehearsal)
+    dry_run.warnings.extend(of_spec);
+    dry_run.warnings.extend(image_warnings);
+    reply::ok(&dry_run)
 }
 
-fn steer_verb(word: &str) -> Result<Verb, ApiError> {
+fn parse_verb(word: &str) -> Result<Verb, ApiError> {
     Verb::parse(word).ok_or_else(|| {
         let words: Vec<&str> = Verb::ALL.iter().map(|(word, _)| *word).collect();
         ApiError::bad_request(format!(

@@ -36,16 +36,16 @@ use crate::HandlerResult;
 use crate::context::Api;
 
 /// Deadline for the tasks that use the volume to stop, including their grace period.
-const STOP_WITHIN: Duration = Duration::from_secs(300);
+const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a node may take to report that a restore has replaced an incomplete copy.
-const REPORTED_WITHIN: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of attempts to start a stopped service again. Together they take longer than a leader
 /// election.
 const START_ATTEMPTS: u32 = 10;
 const START_RETRY: Duration = Duration::from_secs(1);
 /// How long the rest of a rejected upload is read and discarded, so that the client receives the
 /// error response instead of a connection reset.
-const DISCARD_FOR: Duration = Duration::from_secs(2);
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of archive chunks that are buffered for the client.
 const QUEUE: usize = 4;
 
@@ -124,7 +124,7 @@ pub(crate) async fn restore(api: &Api, request: Request<Upload>, name: &str) -> 
     tokio::spawn(async move {
         let _ = done.send(restore_from(&api, &name, &query, &mut body).await);
         let discard = async { while let Some(Ok(_)) = body.frame().await {} };
-        let _ = timeout(DISCARD_FOR, discard).await;
+        let _ = timeout(DISCARD_TIMEOUT, discard).await;
     });
     reply::ok(&result.await.map_err(internal)??)
 }
@@ -173,8 +173,8 @@ async fn restore_from(
 /// the only one that has the volume. Returns `None` if no node has it.
 fn locate(state: &State, name: &str, query: &Query) -> Result<Option<NodeId>, ApiError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    let starts_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
-    if !starts_well || !name.bytes().all(is_allowed) || name.len() > 255 {
+    let has_valid_start = name.starts_with(|first: char| first.is_ascii_alphanumeric());
+    if !has_valid_start || !name.bytes().all(is_allowed) || name.len() > 255 {
         return Err(ApiError::bad_request(format!(
             "invalid volume name {name:?}: expected letters, digits, '_', '.' and '-', starting with a letter or digit"
         )));
@@ -328,7 +328,7 @@ impl Job {
                 |state: &State| state.copy_record(&self.name, node) != Some(CopyRecord::Partial);
             let reported = async { states.wait_for(|state| is_complete(state)).await.is_ok() };
             // After a timeout, the binding is refused with the reason.
-            let _ = timeout(REPORTED_WITHIN, reported).await;
+            let _ = timeout(REPORT_TIMEOUT, reported).await;
             self.record(VolumeAction::Bind { node }).await?;
         }
         Ok(())
@@ -412,11 +412,11 @@ impl Job {
                 task.node != Some(node) || task.has_ended() || is_successor
             })
         });
-        match timeout(STOP_WITHIN, stopped).await {
+        match timeout(STOP_TIMEOUT, stopped).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(conflict(format!(
                 "the tasks that use volume {name} did not stop within {} s",
-                STOP_WITHIN.as_secs()
+                STOP_TIMEOUT.as_secs()
             ))),
         }
     }

@@ -38,7 +38,10 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let state = api.read().await?;
     let render = || {
         let names = state.volume_names().into_iter();
-        render_all(names.filter(|name| filters.fits_part("name", name)), &state)
+        render_all(
+            names.filter(|name| filters.matches_substring("name", name)),
+            &state,
+        )
     };
     let mut volumes = compute::run(render).await;
     let nodes = filters.values("node").iter();

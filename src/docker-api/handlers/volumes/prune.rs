@@ -92,7 +92,7 @@ fn is_selected(volume: &Value, filters: &Filters) -> bool {
     volume["UsageData"]["RefCount"] == 0
         && volume["Driver"] == "local"
         && !has_options
-        && filters.fits_labels("label", &labels)
+        && filters.matches_labels("label", &labels)
         && !filters
             .values("label!")
             .iter()

@@ -16,7 +16,7 @@ use swarmr_http_server::tls::{self as listener, ListenerSpec, TlsConnection, Tls
 
 /// Idle timeout for a connection without a known client certificate. It is short, because such a
 /// client only needs to receive its error response.
-const STRANGER_DEADLINE: Duration = Duration::from_secs(5);
+const UNAUTHENTICATED_DEADLINE: Duration = Duration::from_secs(5);
 
 const SPEC: ListenerSpec = ListenerSpec {
     clients: "remote clients",
@@ -44,7 +44,7 @@ impl TlsFrontEnd for Server {
         let idle = if connection.is_known {
             super::IDLE_DEADLINE
         } else {
-            STRANGER_DEADLINE
+            UNAUTHENTICATED_DEADLINE
         };
         let source = RequestSource::Remote(Peer {
             id: connection.certificate,

@@ -35,8 +35,8 @@ pub(crate) async fn answer(api: &Server, peer: Peer, request: Request<Upload>) -
         ui::check_sender(api, request.method(), request.headers())?;
     }
     if ui::is_for_page(request.uri().path()) {
-        let came = RequestOrigin::remote(from, client);
-        return ui::answer(api, came, request).await;
+        let origin = RequestOrigin::remote(from, client);
+        return ui::answer(api, origin, request).await;
     }
     let Some(id) = peer.id else {
         return Err(without_certificate());

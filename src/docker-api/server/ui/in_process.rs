@@ -86,13 +86,13 @@ impl Backend for Server {
 /// Handles a request that the web UI sends on a user's behalf.
 pub(crate) async fn serve_in_process(api: &Server, request: Request<Upload>) -> HandlerResult {
     let req = format!("{} {}", request.method(), request.uri().path());
-    let answer = server::dispatch(api, request).await;
-    if let Err(error) = &answer
+    let response = server::dispatch(api, request).await;
+    if let Err(error) = &response
         && error.body.code == Some(ErrorCode::Denied)
         && let Some(from) = api.caller.ip()
     {
         let by = (api.caller.name(), from);
         api.record_denial(by, &req, &error.body.message);
     }
-    answer
+    response
 }

@@ -86,14 +86,14 @@ fn check_grants(namespaces: &NamespaceRoles, state: &State) -> Result<(), ApiErr
 async fn bases(api: &Server) -> Result<Vec<String>, ApiError> {
     let mut bases = Vec::new();
     if matches!(api.caller, Caller::Socket { .. }) {
-        let (ring, answer) = oneshot::channel();
+        let (ring, response) = oneshot::channel();
         let failed = |why: String| {
             let why = format!("cannot open a local port for the web UI: {why}");
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why)
         };
-        let rung = api.doorbell.send(ring).await;
-        rung.map_err(|_| failed("the daemon is shutting down".to_owned()))?;
-        let address = answer.await.map_err(|error| failed(error.to_string()))?;
+        let sent = api.listener_requests.send(ring).await;
+        sent.map_err(|_| failed("the daemon is shutting down".to_owned()))?;
+        let address = response.await.map_err(|error| failed(error.to_string()))?;
         let address = address.map_err(|error| failed(error.to_string()))?;
         bases.push(format!("http://{address}"));
     }

@@ -16,7 +16,7 @@ use super::has_users;
 use crate::server::{self, RequestSource, Server};
 
 /// Preferred port. If it is in use, the kernel picks another. Links contain the actual port.
-const USUAL_PORT: u16 = 2374;
+const DEFAULT_PORT: u16 = 2374;
 /// Delay before binding again after a failure.
 const RETRY: Duration = Duration::from_secs(5);
 
@@ -75,7 +75,7 @@ pub(crate) async fn listen(
 }
 
 async fn bind() -> io::Result<TcpListener> {
-    let listener = match TcpListener::bind((Ipv4Addr::LOCALHOST, USUAL_PORT)).await {
+    let listener = match TcpListener::bind((Ipv4Addr::LOCALHOST, DEFAULT_PORT)).await {
         Ok(listener) => listener,
         Err(_) => TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
     };

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use tokio::sync::mpsc;
 
-use super::{Connect, carry};
+use super::{Connect, forward_connection};
 use crate::pods::link::{Link, QUEUE, in_channel};
 
 /// Returns when the pod has closed all connections, or the client has left.
@@ -22,7 +22,7 @@ pub(super) async fn serve(link: Link, ports: Vec<u16>, connect: Connect) {
         queues.push(queue);
         connections.push(async move {
             let wrap = move |data: &[u8]| in_channel(channel, data);
-            if let Err(error) = carry(connecting, queued, output.clone(), wrap).await {
+            if let Err(error) = forward_connection(connecting, queued, output.clone(), wrap).await {
                 drop(
                     output
                         .send(in_channel(channel + 1, error.message.as_bytes()))

@@ -99,7 +99,7 @@ fn parse_port(text: &str) -> Result<u16, Status> {
 /// Carries one connection until the pod closes it. `wrap` makes a message of the pod's data.
 ///
 /// Only a failure to connect is an error, because kubectl ends all forwarding after any error.
-async fn carry(
+async fn forward_connection(
     connecting: Connecting,
     mut input: Receiver<Bytes>,
     output: Sender<Bytes>,

@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{self, Sender};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::frame::{self, Decoder, Encoder, Frame, ProtocolError};
-use super::{CONNECTIONS_MAX, Connect, carry, parse_port};
+use super::{CONNECTIONS_MAX, Connect, forward_connection, parse_port};
 use crate::pods::link::{Link, QUEUE};
 
 struct Session {
@@ -110,11 +110,14 @@ impl Session {
         if let Some(error_stream) = error_stream {
             let (input, queued) = mpsc::channel(QUEUE);
             let wrap = move |data: &[u8]| frame::data(stream, data, false);
-            let carried = carry((self.connect)(port), queued, self.output.clone(), wrap);
+            let forwarding =
+                forward_connection((self.connect)(port), queued, self.output.clone(), wrap);
             let connection = Connection {
                 error_stream,
                 input: Some(input),
-                task: self.running.spawn(async move { (stream, carried.await) }),
+                task: self
+                    .running
+                    .spawn(async move { (stream, forwarding.await) }),
             };
             self.connections.insert(stream, connection);
         }

@@ -6,7 +6,7 @@ use swarmr_kube_model::k8s;
 
 use crate::cluster::quota::Tracked;
 use crate::fields::rule::When::{Changed, Entry, Is, IsNot, Set, Test};
-use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
+use crate::fields::rule::{FieldContext, Type, fields, note, refuse, warn};
 use crate::pod::security::APP_ARMOR_ANNOTATION;
 use crate::pod::standards::{self, Level};
 
@@ -84,7 +84,7 @@ pub(super) const TYPES: &[Type] = &[
     fields("ClusterRoleBinding", "metadata roleRef subjects", &[]),
     fields("RoleRef", "apiGroup kind name", &[]),
     fields("Subject", "apiGroup kind namespace", &[
-        warn("name", Test("users and groups other than service accounts", names_people),
+        warn("name", Test("users and groups other than service accounts", is_user_or_group_subject),
             "bindings grant rights only to service accounts; people have the role of their client certificate"),
     ]),
     fields("CustomResourceDefinition", "metadata spec", &[
@@ -106,7 +106,7 @@ pub(super) const TYPES: &[Type] = &[
     fields("CustomResourceSubresourceScale", "labelSelectorPath specReplicasPath statusReplicasPath", &[]),
 ];
 
-fn is_for_network_plugin(key: &str, _: &Site<'_>) -> bool {
+fn is_for_network_plugin(key: &str, _: &FieldContext<'_>) -> bool {
     matches!(
         key,
         "kubernetes.io/ingress-bandwidth"
@@ -115,16 +115,16 @@ fn is_for_network_plugin(key: &str, _: &Site<'_>) -> bool {
     )
 }
 
-fn names_local_profile(key: &str, site: &Site<'_>) -> bool {
+fn names_local_profile(key: &str, site: &FieldContext<'_>) -> bool {
     (key.starts_with(APP_ARMOR_ANNOTATION) || key.contains("seccomp.security.alpha.kubernetes.io/"))
         && text(site.value).starts_with("localhost/")
 }
 
-fn is_audit_label(key: &str, site: &Site<'_>) -> bool {
+fn is_audit_label(key: &str, site: &FieldContext<'_>) -> bool {
     key.strip_prefix(standards::LABEL_PREFIX) == Some("audit") && site.value != "privileged"
 }
 
-fn is_unknown_standard(key: &str, site: &Site<'_>) -> bool {
+fn is_unknown_standard(key: &str, site: &FieldContext<'_>) -> bool {
     match key.strip_prefix(standards::LABEL_PREFIX) {
         None | Some("enforce-version" | "warn-version" | "audit-version") => false,
         Some("enforce" | "warn" | "audit") => Level::parse(text(site.value)).is_none(),
@@ -132,11 +132,11 @@ fn is_unknown_standard(key: &str, site: &Site<'_>) -> bool {
     }
 }
 
-fn limits_secrets(key: &str, site: &Site<'_>) -> bool {
+fn limits_secrets(key: &str, site: &FieldContext<'_>) -> bool {
     key == "kubernetes.io/enforce-mountable-secrets" && site.value != "false"
 }
 
-fn names_people(site: &Site<'_>) -> bool {
+fn is_user_or_group_subject(site: &FieldContext<'_>) -> bool {
     let name = text(site.value);
     k8s::Subject::new(site.parent).kind() != "ServiceAccount"
         && !name.starts_with("system:serviceaccount")

@@ -5,7 +5,7 @@ use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::INGRESS_CONTROLLER;
 
 use crate::fields::rule::When::{Entry, Is, IsNot, Set, Test};
-use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
+use crate::fields::rule::{FieldContext, Type, fields, note, refuse, warn};
 use crate::network::annotations::{self, Treatment};
 use crate::network::service;
 
@@ -92,30 +92,30 @@ pub(super) const TYPES: &[Type] = &[
     fields("IPBlock", "cidr except", &[]),
 ];
 
-fn has_treatment(key: &str, site: &Site<'_>, treatment: Treatment) -> bool {
+fn has_treatment(key: &str, site: &FieldContext<'_>, treatment: Treatment) -> bool {
     annotations::treatment(key, text(site.value)) == treatment
 }
 
-fn forces_missing_tls(key: &str, site: &Site<'_>) -> bool {
+fn forces_missing_tls(key: &str, site: &FieldContext<'_>) -> bool {
     key.ends_with("/force-ssl-redirect")
         && site.value == "true"
         && k8s::Ingress::new(site.parent).spec().tls().is_empty()
 }
 
-fn lacks_selector(site: &Site<'_>) -> bool {
+fn lacks_selector(site: &FieldContext<'_>) -> bool {
     let spec = k8s::ServiceSpec::new(site.value);
     spec.selector().is_empty()
         && spec.type_() != "ExternalName"
         && !service::is_api_service(site.parent)
 }
 
-fn limits_sources(site: &Site<'_>) -> bool {
+fn limits_sources(site: &FieldContext<'_>) -> bool {
     let ranges = items(site.value);
     !ranges.is_empty() && !ranges.iter().any(|it| text(it).trim() == "0.0.0.0/0")
 }
 
 /// Recognizes the annotations with which cloud providers keep a load balancer from the public.
-fn restricts_load_balancer(key: &str, site: &Site<'_>) -> bool {
+fn restricts_load_balancer(key: &str, site: &FieldContext<'_>) -> bool {
     let value = text(site.value).trim();
     let is_about_balancer = key.contains("load-balancer") || key.contains("loadbalancer");
     let is_internal = value.eq_ignore_ascii_case("internal")
@@ -132,7 +132,7 @@ fn restricts_load_balancer(key: &str, site: &Site<'_>) -> bool {
         && (is_internal || is_limited)
 }
 
-fn has_tls_without_host(site: &Site<'_>) -> bool {
+fn has_tls_without_host(site: &FieldContext<'_>) -> bool {
     let mut rules = k8s::IngressSpec::new(site.parent).rules();
     !is_zero(site.value) && rules.all(|it| it.host().is_empty())
 }

@@ -4,7 +4,7 @@ use swarmr_kube_model::k8s;
 
 use super::workload::{RESERVED_LABEL, RESERVED_LABELS, is_reserved_label};
 use crate::fields::rule::When::{Entry, Is, IsNot, Present, Set, Test};
-use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
+use crate::fields::rule::{FieldContext, Type, fields, note, refuse, warn};
 use crate::pod::{affinity, node_selection, resources};
 
 pub(super) const NO_WINDOWS: &str = "all nodes run Linux; remove the field";
@@ -97,11 +97,11 @@ pub(super) const TYPES: &[Type] = &[
     fields("PodAffinityTerm", "labelSelector matchLabelKeys mismatchLabelKeys namespaceSelector namespaces topologyKey", &[]),
 ];
 
-fn wants_cluster_dns_on_host(site: &Site<'_>) -> bool {
+fn wants_cluster_dns_on_host(site: &FieldContext<'_>) -> bool {
     site.value == "ClusterFirstWithHostNet" && k8s::PodSpec::new(site.parent).host_network()
 }
 
-fn has_misplaced_devices(site: &Site<'_>) -> bool {
+fn has_misplaced_devices(site: &FieldContext<'_>) -> bool {
     let first = k8s::PodSpec::new(site.parent)
         .containers()
         .next()
@@ -117,12 +117,12 @@ fn has_misplaced_devices(site: &Site<'_>) -> bool {
     })
 }
 
-fn has_own_restart_policy(site: &Site<'_>) -> bool {
+fn has_own_restart_policy(site: &FieldContext<'_>) -> bool {
     site.items::<k8s::Container<'_>>()
         .any(|it| it.restart_policy().is_some())
 }
 
-fn has_expanded_host_path(site: &Site<'_>) -> bool {
+fn has_expanded_host_path(site: &FieldContext<'_>) -> bool {
     let pod = k8s::PodSpec::new(site.parent);
     let paths = pod
         .volumes()
@@ -132,12 +132,12 @@ fn has_expanded_host_path(site: &Site<'_>) -> bool {
     mounts.any(|it| !it.sub_path_expr().is_empty() && paths.contains(&it.name()))
 }
 
-fn has_alternatives(site: &Site<'_>) -> bool {
+fn has_alternatives(site: &FieldContext<'_>) -> bool {
     node_selection::merge_terms(site.items()).is_none()
 }
 
 /// Checks a list of required or of weighted terms.
-fn has_unsupported_term(site: &Site<'_>, is_anti: bool) -> bool {
+fn has_unsupported_term(site: &FieldContext<'_>, is_anti: bool) -> bool {
     site.items::<k8s::WeightedPodAffinityTerm<'_>>()
         .any(|entry| {
             let term = entry
@@ -147,7 +147,7 @@ fn has_unsupported_term(site: &Site<'_>, is_anti: bool) -> bool {
         })
 }
 
-fn has_different_weights(site: &Site<'_>) -> bool {
+fn has_different_weights(site: &FieldContext<'_>) -> bool {
     let mut weights = site
         .items::<k8s::WeightedPodAffinityTerm<'_>>()
         .map(|it| it.weight());

@@ -5,7 +5,7 @@ use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::PROVISIONER;
 
 use crate::fields::rule::When::{Changed, Is, IsNot, Present, Set, Test};
-use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
+use crate::fields::rule::{FieldContext, Type, fields, note, refuse, warn};
 
 const OWN_CLASS: &str = "in a class of `swarmr.io/local`";
 
@@ -79,6 +79,6 @@ pub(super) const TYPES: &[Type] = &[
     fields("TopologySelectorLabelRequirement", "key values", &[]),
 ];
 
-fn is_set_in_own_class(site: &Site<'_>) -> bool {
+fn is_set_in_own_class(site: &FieldContext<'_>) -> bool {
     !is_zero(site.value) && k8s::StorageClass::new(site.parent).provisioner() == PROVISIONER
 }

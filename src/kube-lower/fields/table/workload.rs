@@ -5,7 +5,7 @@ use swarmr_kube_model::json::items;
 use swarmr_kube_model::k8s;
 
 use crate::fields::rule::When::{Entry, IsNot, Present, Set, Test};
-use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
+use crate::fields::rule::{FieldContext, Type, fields, note, refuse, warn};
 
 pub(super) const RESERVED_LABELS: &str =
     "keys that start with `swarmr.` (but not `swarmr.io/`), `io.swarmr.` or `com.docker.`";
@@ -100,25 +100,25 @@ pub(super) const TYPES: &[Type] = &[
     ]),
 ];
 
-pub(super) fn is_reserved_label(key: &str, _: &Site<'_>) -> bool {
+pub(super) fn is_reserved_label(key: &str, _: &FieldContext<'_>) -> bool {
     let prefixes = ["swarmr.", "io.swarmr.", "com.docker."];
     prefixes.iter().any(|it| key.starts_with(it)) && !key.starts_with("swarmr.io/")
 }
 
-fn is_above_99(site: &Site<'_>) -> bool {
+fn is_above_99(site: &FieldContext<'_>) -> bool {
     site.value.as_u64() > Some(99)
 }
 
-fn has_claim(site: &Site<'_>) -> bool {
+fn has_claim(site: &FieldContext<'_>) -> bool {
     site.items::<k8s::Volume<'_>>()
         .any(|it| it.persistent_volume_claim().is_set())
 }
 
-fn is_work_queue(site: &Site<'_>) -> bool {
+fn is_work_queue(site: &FieldContext<'_>) -> bool {
     site.value.as_u64() > Some(1) && k8s::JobSpec::new(site.parent).completions().is_none()
 }
 
-fn has_own_policies(site: &Site<'_>) -> bool {
+fn has_own_policies(site: &FieldContext<'_>) -> bool {
     let defaults = [("Pods", 4), ("Percent", 100)]
         .map(|(kind, value)| json!({"type": kind, "value": value, "periodSeconds": 15}));
     let policies = items(site.value);

@@ -16,7 +16,7 @@ use swarmr_state::State;
 use swarmr_state::command::Op;
 use tokio_util::sync::CancellationToken;
 
-use self::next::{Next, decide};
+use self::next::{MembershipChange, decide};
 use super::failures::Failures;
 use crate::peers::ask;
 use crate::store::Store;
@@ -41,7 +41,7 @@ pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: Canc
             Ok(()) => failures.clear(ACTIVITY),
             Err(error) => failures.failed(ACTIVITY, error),
         }
-        if next != Next::Nothing {
+        if next != MembershipChange::Nothing {
             match outcome {
                 Ok(()) => tracing::info!(?next, "Raft membership changed"),
                 Err(error) => {
@@ -66,10 +66,10 @@ pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: Canc
     }
 }
 
-async fn execute(store: &Store, state: &Arc<State>, next: &Next) -> anyhow::Result<()> {
+async fn execute(store: &Store, state: &Arc<State>, next: &MembershipChange) -> anyhow::Result<()> {
     match next {
-        Next::Nothing => Ok(()),
-        Next::Add { node, addr } => {
+        MembershipChange::Nothing => Ok(()),
+        MembershipChange::Add { node, addr } => {
             // No member has ever had this ID, because log indexes only grow and membership changes
             // happen one at a time.
             let raft_id = next_raft_id(store, state);
@@ -99,16 +99,16 @@ async fn execute(store: &Store, state: &Arc<State>, next: &Next) -> anyhow::Resu
             store.raft().add_member(member, CATCH_UP_DEADLINE).await?;
             record(store, *node, Some(raft_id)).await
         }
-        Next::Record { node, raft_id } => record(store, *node, *raft_id).await,
-        Next::Remove { raft_id, node } => {
+        MembershipChange::Record { node, raft_id } => record(store, *node, *raft_id).await,
+        MembershipChange::Remove { raft_id, node } => {
             store.raft().remove_member(*raft_id).await?;
             match node {
                 Some(node) => record(store, *node, None).await,
                 None => Ok(()),
             }
         }
-        Next::HandOver => store.raft().transfer_leader(None).await.map_err(Into::into),
-        Next::ChangeAddr {
+        MembershipChange::HandOver => store.raft().transfer_leader(None).await.map_err(Into::into),
+        MembershipChange::ChangeAddr {
             raft_id,
             node,
             addr,
@@ -142,7 +142,7 @@ fn next_raft_id(store: &Store, state: &State) -> u64 {
 
 async fn record(store: &Store, node: NodeId, raft_id: Option<u64>) -> anyhow::Result<()> {
     store
-        .propose_here(Op::SetMember { node, raft_id })
+        .propose_local(Op::SetMember { node, raft_id })
         .await
         .map(|_| ())
         .map_err(Into::into)

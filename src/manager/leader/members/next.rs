@@ -7,7 +7,7 @@ use swarmr_state::objects::node::{Node, NodeState};
 
 /// The next change to the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum MembershipChange {
     /// The group matches the roles.
     Nothing,
     Add {
@@ -33,9 +33,9 @@ pub(super) enum Next {
 }
 
 /// Compares the roles in the state with the current voters and returns the next change.
-pub(super) fn decide(state: &State, voters: &[Member], me: NodeId) -> Next {
+pub(super) fn decide(state: &State, voters: &[Member], me: NodeId) -> MembershipChange {
     let Some(cluster) = state.cluster() else {
-        return Next::Nothing;
+        return MembershipChange::Nothing;
     };
     let id_of = |member: &Member| member.label.parse::<NodeId>().ok();
     let mut leaving = None;
@@ -47,13 +47,13 @@ pub(super) fn decide(state: &State, voters: &[Member], me: NodeId) -> Next {
                     .member
                     .is_none_or(|recorded| recorded.raft_id != member.id)
                 {
-                    return Next::Record {
+                    return MembershipChange::Record {
                         node: node.id,
                         raft_id: Some(member.id),
                     };
                 }
                 if node.addr != member.addr {
-                    return Next::ChangeAddr {
+                    return MembershipChange::ChangeAddr {
                         raft_id: member.id,
                         node: node.id,
                         addr: node.addr.clone(),
@@ -61,21 +61,22 @@ pub(super) fn decide(state: &State, voters: &[Member], me: NodeId) -> Next {
                 }
             }
             Some(node) => {
-                leaving = Some(Next::Remove {
+                leaving = Some(MembershipChange::Remove {
                     raft_id: member.id,
                     node: Some(node.id),
                 })
             }
-            None if id_of(member) == Some(me) => leaving = Some(Next::HandOver),
+            None if id_of(member) == Some(me) => leaving = Some(MembershipChange::HandOver),
             None => {
-                leaving = Some(Next::Remove {
+                leaving = Some(MembershipChange::Remove {
                     raft_id: member.id,
                     node: None,
                 })
             }
         }
-        if matches!(&leaving, Some(Next::Remove { node: Some(node), .. }) if *node == me) {
-            leaving = Some(Next::HandOver);
+        if matches!(&leaving, Some(MembershipChange::Remove { node: Some(node), .. }) if *node == me)
+        {
+            leaving = Some(MembershipChange::HandOver);
         }
     }
     if let Some(leaving) = leaving {
@@ -84,26 +85,26 @@ pub(super) fn decide(state: &State, voters: &[Member], me: NodeId) -> Next {
     let is_voter = |node: &Node| voters.iter().any(|member| id_of(member) == Some(node.id));
     for node in state.nodes() {
         if node.member.is_some() && !is_voter(node) {
-            return Next::Record {
+            return MembershipChange::Record {
                 node: node.id,
                 raft_id: None,
             };
         }
-        let is_wanted = node.is_manager() && node.member.is_none();
+        let should_add = node.is_manager() && node.member.is_none();
         // Two kinds of manager are not added yet. One whose release is too old would soon diverge
         // from the others. One that has not been notified of a recovery still votes in the old Raft
         // group, which may be a healthy cluster.
         let mut previous = cluster.former_managers.iter();
         let can_follow =
             node.description.level() >= state.level() && !previous.any(|it| it.node == node.id);
-        if is_wanted && can_follow && node.status.state == NodeState::Ready {
-            return Next::Add {
+        if should_add && can_follow && node.status.state == NodeState::Ready {
+            return MembershipChange::Add {
                 node: node.id,
                 addr: node.addr.clone(),
             };
         }
     }
-    Next::Nothing
+    MembershipChange::Nothing
 }
 
 #[cfg(test)]
@@ -193,7 +194,7 @@ mod tests {
     fn group_in_the_desired_state_is_left_alone() {
         assert_eq!(
             decide(&cluster(&[1, 2], &[1, 2]), &[voter(1), voter(2)], id(1)),
-            Next::Nothing
+            MembershipChange::Nothing
         );
     }
 
@@ -202,7 +203,7 @@ mod tests {
         let state = cluster(&[1, 2], &[1]);
         assert_eq!(
             decide(&state, &[voter(1)], id(1)),
-            Next::Add {
+            MembershipChange::Add {
                 node: id(2),
                 addr: addr(2)
             }
@@ -210,7 +211,7 @@ mod tests {
         let added = decide(&state, &[voter(1), voter(2)], id(1));
         assert_eq!(
             added,
-            Next::Record {
+            MembershipChange::Record {
                 node: id(2),
                 raft_id: Some(2)
             }
@@ -224,7 +225,7 @@ mod tests {
         let voters = [voter(1), voter(2), voter(3)];
         assert_eq!(
             decide(&state, &voters, id(1)),
-            Next::Remove {
+            MembershipChange::Remove {
                 raft_id: 2,
                 node: Some(id(2))
             }
@@ -232,7 +233,7 @@ mod tests {
         let removed = decide(&state, &[voter(1), voter(3)], id(1));
         assert_eq!(
             removed,
-            Next::Record {
+            MembershipChange::Record {
                 node: id(2),
                 raft_id: None
             }
@@ -250,8 +251,8 @@ mod tests {
         };
         let node = node(1);
         let recovered = apply(Op::Recover(Box::new(Recovery { node, raft_id: 9 })));
-        assert_eq!(recovered, Next::Nothing);
-        let added = Next::Add {
+        assert_eq!(recovered, MembershipChange::Nothing);
+        let added = MembershipChange::Add {
             node: id(2),
             addr: addr(2),
         };
@@ -262,15 +263,18 @@ mod tests {
     fn a_demoted_leader_hands_over_first() {
         let mut state = cluster(&[1, 2], &[1, 2]);
         demote(&mut state, 1);
-        assert_eq!(decide(&state, &[voter(1), voter(2)], id(1)), Next::HandOver);
+        assert_eq!(
+            decide(&state, &[voter(1), voter(2)], id(1)),
+            MembershipChange::HandOver
+        );
     }
 
     #[test]
-    fn a_voter_that_is_no_node_any_more_is_removed() {
+    fn voter_of_a_deleted_node_is_removed() {
         let state = cluster(&[1], &[1]);
         assert_eq!(
             decide(&state, &[voter(1), voter(9)], id(1)),
-            Next::Remove {
+            MembershipChange::Remove {
                 raft_id: 9,
                 node: None
             }

@@ -123,7 +123,7 @@ impl Due {
         let Some(due) = self.run else { return false };
         let live: Vec<u64> = job.live_runs().map(|run| run.number).collect();
         let runs = live.len() as u64;
-        let hindrance = match (schedule.concurrency, live.first()) {
+        let skip_reason = match (schedule.concurrency, live.first()) {
             (_, None) => None,
             (Concurrency::Forbid, Some(run)) => Some(Why::Overlap { run: *run }),
             (Concurrency::Allow, Some(_)) => {
@@ -134,13 +134,13 @@ impl Due {
                 None
             }
         };
-        match hindrance {
+        match skip_reason {
             Some(why) => job.omit(due, due, 1, why),
             None => {
                 job.start(Cause::Due(due), version, false, now);
             }
         }
-        hindrance.is_none()
+        skip_reason.is_none()
     }
 }
 
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_times_the_last_runs_if_it_is_not_too_late() {
+    fn only_the_latest_due_time_runs_within_the_deadline() {
         assert_eq!(due("*/10 * * * *", 0, 9, 5), None);
         let one = due("*/10 * * * *", 0, 10, 5).unwrap();
         assert_eq!((one.missed, one.run), (None, Some(minutes(10))));
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_year_of_missed_minutes_is_not_counted_to_its_end() {
+    fn missed_run_count_is_capped() {
         let year = 366 * 24 * 60;
         let due = due("* * * * *", 0, year, 5).unwrap();
         assert_eq!(due.run, Some(minutes(year)));

@@ -17,26 +17,26 @@ pub(crate) fn prune(reconciler: &mut ServiceReconciler<'_>) {
         .and_then(|cluster| cluster.spec.task_history_limit())
         .filter(|_| !reconciler.semantics().keeps_all_job_tasks)
         .unwrap_or(usize::MAX);
-    let standing = job.standing_run().map(|run| run.number);
+    let reopenable_run = job.standing_run().map(|run| run.number);
     let kept: BTreeSet<u64> = job
         .live_runs()
         .map(|run| run.number)
-        .chain(standing)
+        .chain(reopenable_run)
         .chain(
             job.runs()
                 .rev()
-                .filter(|run| run.end.is_some() && Some(run.number) != standing)
+                .filter(|run| run.end.is_some() && Some(run.number) != reopenable_run)
                 .map(|run| run.number)
                 .take(limit),
         )
         .collect();
-    let forgotten: Vec<TaskId> = reconciler
+    let pruned: Vec<TaskId> = reconciler
         .tasks()
         .filter(|task| task.has_ended())
         .filter(|task| task.slot.run().is_some_and(|run| !kept.contains(&run)))
         .map(|task| task.id)
         .collect();
-    for task in forgotten {
+    for task in pruned {
         reconciler.delete(task);
     }
 }

@@ -46,11 +46,11 @@ fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTr
         }
         let may_begin = may_begin(reconciler, &run);
         let end = run::settle(reconciler, capacity, &run, may_begin);
-        let news = match (&run.end, &end) {
-            (Some(before), Some(now)) => !run::same_end(before, now),
+        let has_changed = match (&run.end, &end) {
+            (Some(before), Some(now)) => !run::is_same_outcome(before, now),
             (before, now) => before.is_some() != now.is_some(),
         };
-        if let Some(job) = reconciler.job.as_mut().filter(|_| news) {
+        if let Some(job) = reconciler.job.as_mut().filter(|_| has_changed) {
             job.set_end(run.number, end);
         }
     }

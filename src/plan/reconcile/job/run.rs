@@ -61,9 +61,9 @@ pub(super) fn settle(
                 .saturating_sub(counts.done)
                 .saturating_sub(counts.given_up)
                 .saturating_sub(counts.live);
-            let room = most.saturating_sub(counts.live).min(missing);
+            let free_slots = most.saturating_sub(counts.live).min(missing);
             if may_begin {
-                fill_lowest(reconciler, run, total, room.min(TASKS_AT_ONCE));
+                fill_lowest(reconciler, run, total, free_slots.min(TASKS_AT_ONCE));
             }
             (slots, counts.live + missing)
         }
@@ -97,7 +97,7 @@ pub(super) fn settle(
 }
 
 /// Returns whether two outcomes have the same result and counts, ignoring their times.
-pub(super) fn same_end(one: &End, other: &End) -> bool {
+pub(super) fn is_same_outcome(one: &End, other: &End) -> bool {
     (one.outcome, one.completed, one.failed) == (other.outcome, other.completed, other.failed)
 }
 
@@ -125,7 +125,7 @@ fn nodes(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> 
     let qualifies = |node: &Node| {
         node.keeps_tasks(now)
             && !node.is_draining(now)
-            && needs.suits(node)
+            && needs.is_suitable(node)
             && volumes::allow_global(state, service, node.id)
     };
     let slots: Vec<Slot> = reconciler
@@ -155,7 +155,7 @@ fn nodes(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> 
                 nodes.insert(id);
             }
         } else {
-            for task in reconciler.wanted(slot) {
+            for task in reconciler.desired_tasks(slot) {
                 reconciler.set_desired(task.id, DesiredState::Shutdown);
             }
         }
@@ -174,7 +174,7 @@ fn outage_ends(
     let node = reconciler.state.node(node)?;
     let is_kept = node_loss::may_return(node, reconciler.now)
         && !node.is_drained()
-        && needs.suits(node)
+        && needs.is_suitable(node)
         && volumes::allow_global(reconciler.state, reconciler.service, node.id)
         && reconciler.in_slot(slot).any(|task| task.is_serving());
     is_kept.then(|| node.silent_since() + ReplaceAfter::CAUTIOUS)
@@ -201,7 +201,7 @@ fn repair_slots(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) -> Count
         .copied()
         .partition(|slot| classify(reconciler, *slot) == SlotState::Done);
     for slot in done {
-        for task in reconciler.wanted(slot) {
+        for task in reconciler.desired_tasks(slot) {
             if !has_completed(&task) {
                 // The slot was completed on a node that was wrongly considered lost, so this other
                 // attempt is redundant.

@@ -169,7 +169,7 @@ impl<'a> ServiceReconciler<'a> {
 
     /// Returns the tasks of a slot whose desired state is ready or running, including finished
     /// ones, oldest first.
-    pub(crate) fn wanted(&self, slot: Slot) -> Vec<Arc<Task>> {
+    pub(crate) fn desired_tasks(&self, slot: Slot) -> Vec<Arc<Task>> {
         self.in_slot(slot)
             .filter(|task| task.is_wanted())
             .cloned()
@@ -226,7 +226,7 @@ impl<'a> ServiceReconciler<'a> {
                 .node
                 .and_then(|node| self.state.node(node))
                 .zip(self.needs.as_ref())
-                .is_some_and(|(node, needs)| needs.suits(node)),
+                .is_some_and(|(node, needs)| needs.is_suitable(node)),
             Some(SpecChange::Different) | None => false,
         }
     }
@@ -314,7 +314,7 @@ impl<'a> ServiceReconciler<'a> {
     pub(crate) fn is_given_up(&self, task: &Task) -> bool {
         self.is_lost(task)
             && !self.state.may_run_unseen(task)
-            && volumes::holding(self, task).is_none()
+            && volumes::pinning_volume(self, task).is_none()
             && !node_loss::forbids_duplicate(self, task)
     }
 
@@ -323,7 +323,7 @@ impl<'a> ServiceReconciler<'a> {
     pub(crate) fn is_exclusive(&self, task: &Task) -> bool {
         self.is_strict(task)
             || ordered::is_ordered(self)
-            || volumes::holding(self, task).is_some()
+            || volumes::pinning_volume(self, task).is_some()
             || node_loss::forbids_duplicate(self, task)
     }
 

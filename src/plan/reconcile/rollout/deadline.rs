@@ -48,12 +48,12 @@ pub(crate) fn count_overdue(
             } else {
                 "did not run within"
             };
-            let because = format!(
+            let explanation = format!(
                 "because task {} {missed} {allowed}: {}",
                 task.id,
-                lacks(reconciler, &task)
+                describe_wait(reconciler, &task)
             );
-            reason = Some(Reason::deadline(task.id, because));
+            reason = Some(Reason::deadline(task.id, explanation));
         }
     }
     reason
@@ -115,7 +115,7 @@ fn ends_at(task: &Task, rollout: &Rollout, allowed: Nanos) -> Timestamp {
 }
 
 /// Describes what a task is waiting for.
-fn lacks(reconciler: &ServiceReconciler<'_>, task: &Task) -> String {
+fn describe_wait(reconciler: &ServiceReconciler<'_>, task: &Task) -> String {
     if let Some(waiting) = &task.waiting {
         return waiting.to_string();
     }

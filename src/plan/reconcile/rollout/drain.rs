@@ -33,7 +33,7 @@ pub(crate) struct Pair {
 
 /// Returns the old and the new task of a slot in which such a move is in progress.
 pub(crate) fn pair(reconciler: &ServiceReconciler<'_>, slot: Slot) -> Option<Pair> {
-    let mut alive: Vec<Arc<Task>> = reconciler.wanted(slot);
+    let mut alive: Vec<Arc<Task>> = reconciler.desired_tasks(slot);
     alive.retain(|task| !task.has_ended() && !restart::has_lost_node(reconciler, task));
     let new = alive.pop().filter(|task| task.in_move)?;
     let old = alive.into_iter().rev().find(|task| runs(task))?;
@@ -73,7 +73,7 @@ pub(crate) fn step(
     let mut best_nodes = BestNodes::default();
     for task in leaving {
         let limits = (&mut flight, &mut budget);
-        let left = leave(
+        let left = move_task(
             reconciler,
             capacity,
             &task,
@@ -81,15 +81,15 @@ pub(crate) fn step(
             limits,
             &mut best_nodes,
         )
-        .or_else(|why| leave_overdue(reconciler, &task, &mut budget, why));
+        .or_else(|why| evict_overdue(reconciler, &task, &mut budget, why));
         if let Err(why) = left {
-            stay(reconciler, &task, why);
+            record_blocker(reconciler, &task, why);
         }
     }
 }
 
 /// Stops a task that could not be moved by the deadline, once its service's budget allows it.
-fn leave_overdue(
+fn evict_overdue(
     reconciler: &mut ServiceReconciler<'_>,
     task: &Task,
     budget: &mut Budget,
@@ -124,14 +124,14 @@ pub(crate) fn step_job(
     let mut best_nodes = BestNodes::default();
     for task in leaving(reconciler, slots) {
         if let Err(why) = leave_at_once(reconciler, capacity, &task, &mut best_nodes) {
-            stay(reconciler, &task, why);
+            record_blocker(reconciler, &task, why);
         }
     }
 }
 
 /// Records why a task cannot leave its node yet. A host shutdown does not wait for another node to
 /// be found: the task stops, and its successor waits for a node or for the host to return.
-fn stay(reconciler: &mut ServiceReconciler<'_>, task: &Task, why: DrainBlocker) {
+fn record_blocker(reconciler: &mut ServiceReconciler<'_>, task: &Task, why: DrainBlocker) {
     let node = task.node.and_then(|node| reconciler.state.node(node));
     if matches!(why, DrainBlocker::NowhereElse(_)) && node.is_some_and(|node| node.goes_down()) {
         let new = restart::moved(reconciler, task);
@@ -155,7 +155,7 @@ fn leaving(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Vec<Arc<Task>>
         .unsettled(slots)
         .into_iter()
         .filter(|slot| slot.node().is_none())
-        .flat_map(|slot| reconciler.wanted(slot))
+        .flat_map(|slot| reconciler.desired_tasks(slot))
         .filter(|task| !task.has_ended() && reconciler.is_leaving(task))
         .collect();
     leaving.sort_by_key(|task| {
@@ -170,7 +170,7 @@ fn leaving(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Vec<Arc<Task>>
 }
 
 /// Moves one task, or returns why it has to stay for now.
-fn leave(
+fn move_task(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
     task: &Task,
@@ -339,17 +339,18 @@ fn flight(
 ) -> InFlightSlots {
     let mut flight = InFlightSlots::new(policy.parallelism);
     for slot in slots {
-        let wanted = reconciler.wanted(*slot);
-        let serves = wanted
+        let desired_tasks = reconciler.desired_tasks(*slot);
+        let serves = desired_tasks
             .iter()
             .any(|task| runs(task) && task.is_ready() && !restart::has_lost_node(reconciler, task));
         let counts = !serves && policy.order == UpdateOrder::StopFirst;
         // The new task of a start-first move that has lost its readiness again.
-        let lags = |task: &Task| wanted.len() > 1 && task.in_move && flight::is_unready(task);
-        let away = wanted.iter().find(|task| {
+        let lags =
+            |task: &Task| desired_tasks.len() > 1 && task.in_move && flight::is_unready(task);
+        let away = desired_tasks.iter().find(|task| {
             flight::is_in_flight(task) || lags(task) || (counts && !is_unschedulable(task))
         });
-        let free_at = wanted
+        let free_at = desired_tasks
             .iter()
             .filter_map(|task| free_at(task, policy.delay))
             .max()

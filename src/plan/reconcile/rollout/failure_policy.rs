@@ -24,7 +24,7 @@ pub(crate) enum FailureOutcome {
 #[derive(Debug)]
 pub(crate) struct Reason {
     hold: Hold,
-    because: String,
+    explanation: String,
 }
 
 /// Counts the failures since the last reconciliation and applies the policy's failure action. While
@@ -42,9 +42,9 @@ pub(crate) fn count_failures(reconciler: &mut ServiceReconciler<'_>) -> FailureO
     if !reconciler.semantics().applies_failure_policy {
         // Kubernetes only reports a missed deadline, and only until the slot has recovered or is gone.
         let is_stuck = |slot: &Slot| {
-            let wanted = reconciler.wanted(*slot);
-            !wanted.is_empty()
-                && !wanted
+            let desired_tasks = reconciler.desired_tasks(*slot);
+            !desired_tasks.is_empty()
+                && !desired_tasks
                     .iter()
                     .any(|task| reconciler.is_clean(task) && task.is_serving())
         };
@@ -53,7 +53,7 @@ pub(crate) fn count_failures(reconciler: &mut ServiceReconciler<'_>) -> FailureO
         reconciler.rollout = Some(rollout);
         return FailureOutcome::Continue;
     }
-    if let Some(because) = depends::failure(reconciler, &rollout, &policy) {
+    if let Some(explanation) = depends::failure(reconciler, &rollout, &policy) {
         // The update cannot continue, whatever the policy is.
         let failure_action = match policy.failure_action {
             FailureAction::Continue => FailureAction::Pause,
@@ -61,9 +61,9 @@ pub(crate) fn count_failures(reconciler: &mut ServiceReconciler<'_>) -> FailureO
         };
         let reason = Reason {
             hold: Hold::Failure(None),
-            because,
+            explanation,
         };
-        return act(
+        return apply_failure_action(
             reconciler,
             rollout,
             &UpdatePolicy {
@@ -77,33 +77,33 @@ pub(crate) fn count_failures(reconciler: &mut ServiceReconciler<'_>) -> FailureO
     let overdue = deadline::count_overdue(reconciler, &mut rollout, &policy);
     let reason = ended.or(overdue);
     let has_failed = rollout.failures > 0;
-    if !has_failed || !rollout.state.is_active() || !too_many(&rollout, &policy) {
+    if !has_failed || !rollout.state.is_active() || !exceeds_failure_ratio(&rollout, &policy) {
         reconciler.rollout = Some(rollout);
         return FailureOutcome::Continue;
     }
     let reason = reason.unwrap_or_else(|| Reason {
         hold: Hold::Failure(None),
-        because: format!(
+        explanation: format!(
             "because {} of {} tasks failed",
             rollout.failures, rollout.slots
         ),
     });
-    act(reconciler, rollout, &policy, reason)
+    apply_failure_action(reconciler, rollout, &policy, reason)
 }
 
-fn act(
+fn apply_failure_action(
     reconciler: &mut ServiceReconciler<'_>,
     mut rollout: Rollout,
     policy: &UpdatePolicy,
     reason: Reason,
 ) -> FailureOutcome {
-    let because = reason.because;
+    let explanation = reason.explanation;
     let noun = rollout.noun();
     // A restart cannot be rolled back, because the spec has not changed.
     let updating = rollout.state == RolloutState::Updating && !rollout.restart;
     match policy.failure_action {
         FailureAction::Rollback if updating => {
-            reconciler.roll_back(format!("update rolled back {because}"));
+            reconciler.roll_back(format!("update rolled back {explanation}"));
             return FailureOutcome::RollBack;
         }
         FailureAction::Pause | FailureAction::Rollback => {
@@ -112,7 +112,7 @@ fn act(
             } else {
                 RolloutState::Paused
             };
-            rollout.message = format!("{noun} paused {because}");
+            rollout.message = format!("{noun} paused {explanation}");
             rollout.hold = Some(reason.hold);
         }
         FailureAction::Continue => {}
@@ -121,7 +121,7 @@ fn act(
     FailureOutcome::Continue
 }
 
-fn too_many(rollout: &Rollout, policy: &UpdatePolicy) -> bool {
+fn exceeds_failure_ratio(rollout: &Rollout, policy: &UpdatePolicy) -> bool {
     // The casts may lose precision, which does not matter for a ratio of slots.
     let ratio = rollout.failures as f64 / rollout.slots.max(1) as f64;
     ratio > f64::from(policy.max_failure_ratio)
@@ -149,14 +149,14 @@ impl Reason {
     fn failure(task: TaskId) -> Self {
         Self {
             hold: Hold::Failure(Some(task)),
-            because: format!("due to failure or early termination of task {task}"),
+            explanation: format!("due to failure or early termination of task {task}"),
         }
     }
 
-    pub(crate) fn deadline(task: TaskId, because: String) -> Self {
+    pub(crate) fn deadline(task: TaskId, explanation: String) -> Self {
         Self {
             hold: Hold::Deadline(task),
-            because,
+            explanation,
         }
     }
 }
@@ -178,10 +178,10 @@ fn is_failure(
     let early = task.running_since.is_none_or(|since| {
         task.status.applied_at - since <= probation::with_report_latency(policy.monitor)
     });
-    of_rollout && uncounted && early && task.is_wanted() && ended_badly(reconciler, task)
+    of_rollout && uncounted && early && task.is_wanted() && ended_unexpectedly(reconciler, task)
 }
 
-fn ended_badly(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
+fn ended_unexpectedly(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     match task.status.state {
         TaskState::Failed | TaskState::Rejected => true,
         // A clean exit is a failure only if the policy would restart the task.

@@ -9,7 +9,7 @@ use swarmr_state::objects::task::TaskState;
 use crate::reconcile::reconciler::ServiceReconciler;
 
 /// A monitor time of minutes is meant to catch late failures, not to slow the update down.
-const LONGEST: Nanos = Nanos::from_secs(60);
+const MAX_PROBATION: Nanos = Nanos::from_secs(60);
 /// How much later than its start the exit of a task may be reported.
 const REPORT_LATENCY: Nanos = Nanos::from_secs(1);
 
@@ -33,7 +33,7 @@ pub(crate) fn required(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy
     if !applies {
         return None;
     }
-    let length = with_report_latency(policy.monitor.min(LONGEST));
+    let length = with_report_latency(policy.monitor.min(MAX_PROBATION));
     let has_passed = |task: &Task| {
         task.status.state == TaskState::Complete
             || task

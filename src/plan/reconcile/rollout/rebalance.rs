@@ -57,7 +57,7 @@ pub(crate) fn step(
     }
     let is_bound = running
         .iter()
-        .any(|task| volumes::holding(reconciler, task).is_some());
+        .any(|task| volumes::pinning_volume(reconciler, task).is_some());
     let best = if !is_bound && extension.is_none_or(wants_spread) {
         Nodes::of(reconciler, capacity, &running, requested).best(reconciler)
     } else {
@@ -115,8 +115,8 @@ fn all_serving(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Option<Vec
     slots
         .iter()
         .map(|slot| {
-            let wanted = reconciler.wanted(*slot);
-            let [task] = wanted.as_slice() else {
+            let desired_tasks = reconciler.desired_tasks(*slot);
+            let [task] = desired_tasks.as_slice() else {
                 return None;
             };
             let node = task.node.and_then(|node| reconciler.state.node(node))?;
@@ -151,10 +151,10 @@ struct Candidate<'a> {
     /// Its labels at each level of the placement preferences.
     labels: Vec<Cow<'a, str>>,
     tasks: u64,
-    takes: bool,
+    accepts_tasks: bool,
     /// When the node will have been stable for long enough to receive tasks from automatic
     /// rebalancing, if that is still in the future.
-    quiet_at: Option<Timestamp>,
+    stable_at: Option<Timestamp>,
 }
 
 #[derive(Debug)]
@@ -180,13 +180,13 @@ impl<'a> Nodes<'a> {
         let networks = reconciler.state.networks_of(spec);
         let candidate = |node: &'a Arc<Node>| {
             let tasks = counts.get(&node.id).copied().unwrap_or(0);
-            let quiet_at = node.takes_tasks_since() + STABLE_FOR;
+            let stable_at = node.takes_tasks_since() + STABLE_FOR;
             let fits = needs.reject(node, capacity.usage(node.id), tasks).is_none()
                 && affinity.reject(node).is_none()
                 && needs.admission.penalty(node) == 0
                 && !node.description.condition.is_impaired()
                 && capacity.exhausted_for(&networks, node.id).is_none();
-            let quiet_at = Some(quiet_at).filter(|at| !requested && *at > reconciler.now);
+            let stable_at = Some(stable_at).filter(|at| !requested && *at > reconciler.now);
             Candidate {
                 node: node.id,
                 labels: levels
@@ -194,8 +194,8 @@ impl<'a> Nodes<'a> {
                     .map(|level| value_of(*level, node).unwrap_or_default())
                     .collect(),
                 tasks,
-                takes: fits,
-                quiet_at,
+                accepts_tasks: fits,
+                stable_at,
             }
         };
         Self {
@@ -207,36 +207,39 @@ impl<'a> Nodes<'a> {
     /// or must wait until a node has been stable for long enough.
     fn best(mut self, reconciler: &mut ServiceReconciler<'_>) -> Option<(NodeId, NodeId)> {
         let candidates: Vec<&Candidate<'_>> = self.candidates.iter().collect();
-        let (from, to) = improve(&candidates, 0)?;
-        let quiet_at = self.candidates.iter().find(|it| it.node == to)?.quiet_at;
-        if quiet_at.is_none() {
+        let (from, to) = best_move(&candidates, 0)?;
+        let stable_at = self.candidates.iter().find(|it| it.node == to)?.stable_at;
+        if stable_at.is_none() {
             return Some((from, to));
         }
         // The best target has not been stable for long enough. Reconcile again as soon as any
         // eligible node has, which may be another one.
-        let open = self.candidates.iter().filter(|candidate| candidate.takes);
-        if let Some(first) = open.filter_map(|candidate| candidate.quiet_at).min() {
+        let open = self
+            .candidates
+            .iter()
+            .filter(|candidate| candidate.accepts_tasks);
+        if let Some(first) = open.filter_map(|candidate| candidate.stable_at).min() {
             reconciler.wake(first);
         }
         // Until then, move tasks only to nodes that are already stable.
         for candidate in &mut self.candidates {
-            candidate.takes &= candidate.quiet_at.is_none();
+            candidate.accepts_tasks &= candidate.stable_at.is_none();
         }
         let candidates: Vec<&Candidate<'_>> = self.candidates.iter().collect();
-        improve(&candidates, 0)
+        best_move(&candidates, 0)
     }
 }
 
 /// Returns the move that best balances these nodes: between the branches of this level, or else
 /// within one of them.
-fn improve(candidates: &[&Candidate<'_>], level: usize) -> Option<(NodeId, NodeId)> {
+fn best_move(candidates: &[&Candidate<'_>], level: usize) -> Option<(NodeId, NodeId)> {
     let branches = branches(candidates, level);
     let tasks =
         |branch: &[&Candidate<'_>]| branch.iter().map(|candidate| candidate.tasks).sum::<u64>();
     let fullest = branches.iter().max_by_key(|branch| tasks(branch))?;
     let emptiest = branches
         .iter()
-        .filter(|branch| branch.iter().any(|candidate| candidate.takes))
+        .filter(|branch| branch.iter().any(|candidate| candidate.accepts_tasks))
         .min_by_key(|branch| tasks(branch))?;
     if tasks(fullest) >= tasks(emptiest) + 2 {
         return Some((donor(fullest)?, receiver(emptiest, level + 1)?));
@@ -244,7 +247,7 @@ fn improve(candidates: &[&Candidate<'_>], level: usize) -> Option<(NodeId, NodeI
     // A branch with one node cannot be balanced internally.
     let within = |branch: &Vec<&Candidate<'_>>| {
         (branch.len() > 1)
-            .then(|| improve(branch, level + 1))
+            .then(|| best_move(branch, level + 1))
             .flatten()
     };
     branches.iter().find_map(within)
@@ -272,12 +275,12 @@ fn donor(candidates: &[&Candidate<'_>]) -> Option<NodeId> {
 /// Returns the emptiest node that accepts tasks, following the emptiest branch at each level.
 fn receiver(candidates: &[&Candidate<'_>], level: usize) -> Option<NodeId> {
     if let [candidate] = candidates {
-        return candidate.takes.then_some(candidate.node);
+        return candidate.accepts_tasks.then_some(candidate.node);
     }
     let branches = branches(candidates, level);
     let emptiest = branches
         .iter()
-        .filter(|branch| branch.iter().any(|candidate| candidate.takes))
+        .filter(|branch| branch.iter().any(|candidate| candidate.accepts_tasks))
         .min_by_key(|branch| branch.iter().map(|candidate| candidate.tasks).sum::<u64>())?;
     receiver(emptiest, level + 1)
 }
@@ -288,12 +291,12 @@ mod tests {
 
     fn candidates<'a>(nodes: &[(&'a [&'a str], u64, bool)]) -> Vec<Candidate<'a>> {
         let candidate =
-            |(n, (labels, tasks, takes)): (usize, &(&'a [&'a str], u64, bool))| Candidate {
+            |(n, (labels, tasks, accepts_tasks)): (usize, &(&'a [&'a str], u64, bool))| Candidate {
                 node: NodeId::from_bits(n as u128),
                 labels: labels.iter().map(|label| Cow::Borrowed(*label)).collect(),
                 tasks: *tasks,
-                takes: *takes,
-                quiet_at: None,
+                accepts_tasks: *accepts_tasks,
+                stable_at: None,
             };
         nodes.iter().enumerate().map(candidate).collect()
     }
@@ -302,7 +305,7 @@ mod tests {
     /// counts.
     fn settle(mut candidates: Vec<Candidate<'_>>) -> (u64, Vec<u64>) {
         let mut moves = 0;
-        while let Some((from, to)) = improve(&candidates.iter().collect::<Vec<_>>(), 0) {
+        while let Some((from, to)) = best_move(&candidates.iter().collect::<Vec<_>>(), 0) {
             moves += 1;
             assert!(moves < 1_000, "no end");
             for candidate in &mut candidates {
@@ -328,7 +331,10 @@ mod tests {
             (&[(1, true), (0, false), (5, true)], 2, &[3, 0, 3]),
         ];
         for (nodes, moves, even) in rows {
-            let nodes: Vec<_> = nodes.iter().map(|(n, takes)| (none, *n, *takes)).collect();
+            let nodes: Vec<_> = nodes
+                .iter()
+                .map(|(n, accepts_tasks)| (none, *n, *accepts_tasks))
+                .collect();
             assert_eq!(settle(candidates(&nodes)), (moves, even.to_vec()));
         }
     }

@@ -13,14 +13,14 @@ use crate::reconcile::wait::{Stage, Wait};
 
 /// The current step of an update.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Next {
+pub(crate) struct CurrentStep {
     step: Step,
     unit: StepUnit,
     number: u64,
     of: u64,
 }
 
-impl Next {
+impl CurrentStep {
     /// Resolves the step's size for `total` slots.
     pub(crate) fn stage(&self, total: u64) -> Stage {
         Stage {
@@ -34,7 +34,7 @@ impl Next {
 
 /// Returns the step that currently limits the service's update, or `None` if the update may replace
 /// the tasks of all slots.
-pub(crate) fn next(reconciler: &ServiceReconciler<'_>) -> Option<Next> {
+pub(crate) fn next(reconciler: &ServiceReconciler<'_>) -> Option<CurrentStep> {
     let rollout = reconciler
         .rollout
         .as_ref()
@@ -44,7 +44,7 @@ pub(crate) fn next(reconciler: &ServiceReconciler<'_>) -> Option<Next> {
     }
     let steps = reconciler.service.spec.update_steps();
     let step = *steps.get(usize::try_from(rollout.step).ok()?)?;
-    Some(Next {
+    Some(CurrentStep {
         step,
         unit: reconciler.service.spec.steps_by(),
         number: rollout.step + 1,

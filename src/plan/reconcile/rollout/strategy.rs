@@ -34,7 +34,7 @@ pub(crate) struct Bounds {
     /// The number of slots that may be unavailable.
     unavailable: u64,
     /// The number of slots that may be unavailable if there is no room for the surge.
-    without_room: u64,
+    unavailable_without_surge: u64,
 }
 
 impl Bounds {
@@ -51,7 +51,7 @@ impl Bounds {
         Self {
             surge,
             unavailable: down,
-            without_room: unavailable.map_or(1, |_| down),
+            unavailable_without_surge: unavailable.map_or(1, |_| down),
         }
     }
 
@@ -108,7 +108,7 @@ impl Strategy {
 
     /// Returns whether the user has forbidden that an update makes any slot unavailable.
     pub(super) const fn allows_no_downtime(self) -> bool {
-        matches!(self, Self::Bounded(bounds) if bounds.without_room == 0)
+        matches!(self, Self::Bounded(bounds) if bounds.unavailable_without_surge == 0)
     }
 
     /// Returns the number of slots that a rollout may have in flight, or `None` for no limit.
@@ -162,7 +162,7 @@ pub(crate) fn may_stop_first(reconciler: &ServiceReconciler<'_>, old: &Task) -> 
     };
     let down = reconciler.slots().into_iter();
     let down = down.filter(|slot| is_down(reconciler, *slot)).count() as u64;
-    !reconciler.is_available(old) || down < bounds.without_room
+    !reconciler.is_available(old) || down < bounds.unavailable_without_surge
 }
 
 /// Returns whether tasks of the current spec must wait until all outdated ones have stopped.
@@ -206,10 +206,10 @@ impl Pacer {
             return pacer;
         }
         for slot in slots.iter().copied() {
-            let wanted = reconciler.wanted(slot);
+            let desired_tasks = reconciler.desired_tasks(slot);
             let is_down = is_down(reconciler, slot);
-            let is_doubled = wanted.len() > 1 && !is_handed_over(reconciler, slot);
-            let is_updated = wanted.iter().any(|task| reconciler.is_clean(task));
+            let is_doubled = desired_tasks.len() > 1 && !is_handed_over(reconciler, slot);
+            let is_updated = desired_tasks.iter().any(|task| reconciler.is_clean(task));
             pacer.down += u64::from(is_down);
             pacer.updated_down += u64::from(is_down && is_updated && !is_doubled);
             pacer.surge += u64::from(is_doubled);
@@ -323,7 +323,11 @@ mod tests {
                 ..RollingExtension::default()
             };
             let bounds = Bounds::of(&limits, slots);
-            let found = (bounds.surge, bounds.unavailable, bounds.without_room);
+            let found = (
+                bounds.surge,
+                bounds.unavailable,
+                bounds.unavailable_without_surge,
+            );
             assert_eq!(found, expected, "{surge:?} {unavailable:?} of {slots}");
         }
     }

@@ -205,17 +205,17 @@ fn classify(
             SlotState::Moving(moving.new.id)
         };
     }
-    let wanted = reconciler.wanted(slot);
+    let desired_tasks = reconciler.desired_tasks(slot);
     let runs = |task: &Task| task.status.state == TaskState::Running;
-    let best = wanted
+    let best = desired_tasks
         .iter()
         .filter(|task| reconciler.is_clean(task))
         .max_by_key(|task| (!task.has_ended(), !reconciler.is_lost(task), runs(task)));
     let Some(best) = best else {
-        return classify_dirty(reconciler, slot, &wanted);
+        return classify_dirty(reconciler, slot, &desired_tasks);
     };
     if !best.has_ended() && !reconciler.is_lost(best) {
-        for other in wanted.iter().filter(|other| other.id != best.id) {
+        for other in desired_tasks.iter().filter(|other| other.id != best.id) {
             let has_taken_over =
                 runs(best) && best.is_ready() && reconciler.matures_at(best).is_none();
             let keeps_serving = policy.order == UpdateOrder::StartFirst
@@ -235,18 +235,18 @@ fn classify(
 fn classify_dirty(
     reconciler: &mut ServiceReconciler<'_>,
     slot: Slot,
-    wanted: &[Arc<Task>],
+    desired_tasks: &[Arc<Task>],
 ) -> SlotState {
-    let serving = wanted
+    let serving = desired_tasks
         .iter()
         .find(|task| task.status.state == TaskState::Running && !reconciler.is_lost(task));
-    let Some(old) = serving.or(wanted.last()) else {
+    let Some(old) = serving.or(desired_tasks.last()) else {
         return match reconciler.in_slot(slot).next_back() {
             Some(ended) if !reconciler.is_clean(ended) => SlotState::Dirty(ended.clone()),
             _ => SlotState::Clean(Progress::Done),
         };
     };
-    for other in wanted.iter().filter(|other| other.id != old.id) {
+    for other in desired_tasks.iter().filter(|other| other.id != old.id) {
         reconciler.set_desired(other.id, DesiredState::Shutdown);
     }
     SlotState::Dirty(old.clone())

@@ -72,7 +72,7 @@ impl<'a> Affinity<'a> {
         }
         for other in reconciler.state.services_keeping_apart() {
             if is_neighbour(reconciler, other) {
-                rules.extend(theirs(reconciler, capacity, other, spec));
+                rules.extend(anti_affinity_rules_of(reconciler, capacity, other, spec));
             }
         }
         Self { rules }
@@ -153,7 +153,7 @@ impl<'a> Rule<'a> {
             let stay = reconciler.tasks().filter(|task| {
                 !reconciler.is_leaving(task) && !is_being_replaced(reconciler, task)
             });
-            own.count(reconciler, stay.filter_map(|task| place_of(task)));
+            own.count(reconciler, stay.filter_map(|task| active_node_of(task)));
         }
         for other in reconciler.state.services() {
             if rule.selects(&other.spec.labels) && is_neighbour(reconciler, other) {
@@ -216,7 +216,7 @@ impl<'a> Rule<'a> {
 }
 
 /// Returns the required anti-affinity rules of another service that match `spec`.
-fn theirs<'a>(
+fn anti_affinity_rules_of<'a>(
     reconciler: &ServiceReconciler<'a>,
     capacity: &CapacityTracker<'_>,
     other: &'a Service,
@@ -229,7 +229,7 @@ fn theirs<'a>(
         .flat_map(|extension| &extension.anti_affinities)
         .filter(|rule| rule.strength == Strength::Required && rule.selects(&spec.labels));
     let rules = rules.filter_map(|rule| {
-        let mut theirs = Rule {
+        let mut anti_affinity_rules_of = Rule {
             kind: RuleKind::Apart(Strength::Required),
             rule,
             owner: other.name(),
@@ -237,8 +237,8 @@ fn theirs<'a>(
             tasks: BTreeMap::new(),
             counts_own: false,
         };
-        theirs.count_service(reconciler, capacity, other);
-        Some(theirs)
+        anti_affinity_rules_of.count_service(reconciler, capacity, other);
+        Some(anti_affinity_rules_of)
     });
     rules.collect()
 }
@@ -252,6 +252,6 @@ fn is_neighbour(reconciler: &ServiceReconciler<'_>, other: &Service) -> bool {
             || state.namespace_of(other.name()) == state.namespace_of(service.name()))
 }
 
-fn place_of(task: &Task) -> Option<NodeId> {
+fn active_node_of(task: &Task) -> Option<NodeId> {
     task.node.filter(|_| task.is_wanted() && !task.has_ended())
 }

@@ -32,7 +32,7 @@ pub(crate) struct Choice {
 
 /// The reasons to avoid an eligible node. The smallest value is the best.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Drawbacks {
+struct Penalties {
     latest_rejection: Option<usize>,
     is_impaired: bool,
 }
@@ -148,7 +148,7 @@ impl<'a> CandidateSet<'a> {
         networks: &[NetworkId],
         rejected_by: &[NodeId],
     ) -> Result<Choice, Waiting> {
-        let mut avoided: Vec<(Drawbacks, Choice)> = Vec::new();
+        let mut avoided: Vec<(Penalties, Choice)> = Vec::new();
         let chosen = loop {
             let choice = match self.pop_eligible(capacity, networks) {
                 Ok(choice) => choice,
@@ -159,14 +159,14 @@ impl<'a> CandidateSet<'a> {
                 }
             };
             let node = self.ranking.node(choice.candidate);
-            let drawbacks = Drawbacks {
+            let penalties = Penalties {
                 latest_rejection: rejected_by.iter().rposition(|it| *it == choice.node),
                 is_impaired: node.is_some_and(|it| it.description.condition.is_impaired()),
             };
-            if drawbacks == Drawbacks::default() {
+            if penalties == Penalties::default() {
                 break Ok(choice);
             }
-            avoided.push((drawbacks, choice));
+            avoided.push((penalties, choice));
         };
         for (_, choice) in avoided {
             self.put_back(choice.candidate, choice.rank);
@@ -284,25 +284,25 @@ impl<'a> CandidateSet<'a> {
 
     fn reevaluate(&mut self, capacity: &CapacityTracker<'_>, candidate: Candidate) {
         let node = self.ranking.node(candidate);
-        let suits = self.ranking.suits(candidate);
+        let is_suitable = self.ranking.is_suitable(candidate);
         let rank = node
-            .filter(|_| suits)
+            .filter(|_| is_suitable)
             .and_then(|node| self.evaluate(capacity, node, true).ok());
         self.ranking.set_rank(candidate, rank);
         self.moved.push(candidate);
     }
 
-    /// Ranks a node for the next task, or returns why it is not eligible. `suits` means that the
+    /// Ranks a node for the next task, or returns why it is not eligible. `is_suitable` means that the
     /// node is already known to admit the task and to satisfy its constraints and platforms.
     fn evaluate(
         &self,
         capacity: &CapacityTracker<'_>,
         node: &Node,
-        suits: bool,
+        is_suitable: bool,
     ) -> Result<Rank, NodeRejection> {
         let usage = capacity.usage(node.id);
         let tally = self.tallies.get(&node.id).copied().unwrap_or_default();
-        let rejection = if suits {
+        let rejection = if is_suitable {
             self.needs.reject_suitable(node, usage, tally.own)
         } else {
             self.needs.reject(node, usage, tally.own)

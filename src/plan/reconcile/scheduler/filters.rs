@@ -33,7 +33,7 @@ impl<'a> Filters<'a> {
         }
     }
 
-    pub(crate) fn own_on(&self, node: NodeId) -> u64 {
+    pub(crate) fn replicas_on(&self, node: NodeId) -> u64 {
         self.own.get(&node).copied().unwrap_or(0)
     }
 
@@ -58,7 +58,7 @@ impl<'a> Filters<'a> {
 
     /// Returns why a node would not be eligible with this usage.
     pub(crate) fn reject_with(&self, node: &Node, usage: &Usage) -> Option<NodeRejection> {
-        let rejection = self.needs.reject(node, usage, self.own_on(node.id));
+        let rejection = self.needs.reject(node, usage, self.replicas_on(node.id));
         rejection.or_else(|| self.affinity.reject(node))
     }
 }

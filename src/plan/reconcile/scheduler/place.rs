@@ -23,12 +23,12 @@ const FAILURES_WITHIN: Nanos = Nanos::from_secs(5 * 60);
 
 /// Assigns nodes to the service's pending tasks, or records why a task cannot be placed.
 pub(crate) fn place(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTracker<'_>) {
-    place_some(reconciler, capacity, &mut { usize::MAX });
+    place_up_to(reconciler, capacity, &mut { usize::MAX });
 }
 
 /// Like [`place`], but stops once it has placed `left` tasks, and decrements that for each. The
 /// next call continues with the remaining tasks.
-pub(super) fn place_some(
+pub(super) fn place_up_to(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
     left: &mut usize,
@@ -118,7 +118,7 @@ fn place_on(
     let spec = reconciler.placing_spec_of(task);
     let needs = Requirements::of(reconciler.state, spec);
     let affinity = Affinity::of(reconciler, capacity, spec);
-    let own = own_beside(reconciler, task, node);
+    let own = other_replicas_on(reconciler, task, node);
     let rejection = match reconciler.state.node(node) {
         Some(node) => needs
             .reject(node, capacity.usage(node.id), own)
@@ -284,7 +284,7 @@ pub(crate) fn tallies(
 
 /// Counts the service's tasks on `node` for the max-replicas-per-node limit, when a task of a
 /// global service or job is placed there. Concurrent runs of a job share that limit.
-fn own_beside(reconciler: &ServiceReconciler<'_>, placed: &Task, node: NodeId) -> u64 {
+fn other_replicas_on(reconciler: &ServiceReconciler<'_>, placed: &Task, node: NodeId) -> u64 {
     let runs = reconciler.job.iter().flat_map(|job| job.live_runs());
     let of_runs = runs.map(|run| Slot::RunOnNode {
         run: run.number,
@@ -320,7 +320,7 @@ pub(crate) fn own_by_node(reconciler: &ServiceReconciler<'_>) -> BTreeMap<NodeId
 
 /// Returns the number of the service's tasks on `node` that count towards the max-replicas-per-node
 /// limit.
-pub(crate) fn own_on(reconciler: &ServiceReconciler<'_>, node: NodeId) -> u64 {
+pub(crate) fn replicas_on(reconciler: &ServiceReconciler<'_>, node: NodeId) -> u64 {
     let there = reconciler.tasks().filter(|task| task.node == Some(node));
     there
         .filter(|task| counts_toward_limit(reconciler, task))

@@ -1,7 +1,7 @@
 //! Preemption: stops tasks of lower priorities to make room for a task that fits nowhere.
 //!
 //! It terminates because a victim's priority is strictly lower than its preemptor's, and because
-//! the freed room is kept for the preemptor (see `nodes::nominations`).
+//! the freed room is kept for the preemptor (see `nodes::capacity`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::filters::Filters;
 use super::victims::{Selection, Victims};
 use super::{place, quota};
 use crate::nodes::capacity::CapacityTracker;
-use crate::nodes::nominations::nominated_node;
+use crate::nodes::capacity::nominated_node;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::volumes;
 
@@ -94,18 +94,18 @@ pub(super) fn preempt(
         .filter_map(|task| Some((task.clone(), Scope::of(reconciler, task)?)))
         .collect();
     tasks.sort_by_key(|(task, _)| task.slot);
-    let mut hopeless = BTreeSet::new();
+    let mut infeasible = BTreeSet::new();
     for (task, scope) in tasks {
         if *left == 0 || victims.is_exhausted() {
             return;
         }
         let kind = (task.spec_version, scope);
-        if hopeless.contains(&kind) {
+        if infeasible.contains(&kind) {
             continue;
         }
         let best = best_selection(reconciler, capacity, victims, &task, scope);
         let Some(best) = best.filter(Selection::displaces_lower_priorities) else {
-            hopeless.insert(kind);
+            infeasible.insert(kind);
             continue;
         };
         let by = reconciler.service.id;

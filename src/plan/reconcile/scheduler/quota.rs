@@ -21,7 +21,7 @@ pub(crate) fn exceeded_without<'t>(
     reconciler: &ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,
     version: u64,
-    gone: impl IntoIterator<Item = &'t Task>,
+    excluded: impl IntoIterator<Item = &'t Task>,
 ) -> Option<Waiting> {
     let state = reconciler.state;
     let service = reconciler.service;
@@ -34,7 +34,7 @@ pub(crate) fn exceeded_without<'t>(
         return None;
     }
     let mut used = capacity.namespace_usage(namespace);
-    for task in gone {
+    for task in excluded {
         let freed = NamespaceUsage::of_task(reconciler.spec_of(task));
         used.nano_cpus -= freed.nano_cpus;
         used.memory_bytes -= freed.memory_bytes;

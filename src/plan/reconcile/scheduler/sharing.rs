@@ -48,7 +48,7 @@ pub(crate) fn place<'a>(
         }
         take_turns(state, &mut level, capacity, |it, capacity, left| {
             *in_progress = Some(it.service.id);
-            place::place_some(it, capacity, left);
+            place::place_up_to(it, capacity, left);
         });
         level.retain(|it| preemption::is_wanted(it));
         if level.is_empty() {

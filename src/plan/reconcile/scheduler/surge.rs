@@ -16,11 +16,11 @@ use swarmr_state::Task;
 use swarmr_state::objects::task::{DesiredState, Waiting};
 
 use super::affinity::Affinity;
-use super::place::own_on;
+use super::place::replicas_on;
 use super::quota;
 use crate::nodes::capacity::CapacityTracker;
+use crate::nodes::capacity::nominated_node;
 use crate::nodes::filters::Requirements;
-use crate::nodes::nominations::nominated_node;
 use crate::reconcile::budget::Budget;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::rollout::{handover, strategy};
@@ -37,10 +37,10 @@ pub(crate) fn fall_back(
     if !matches!(waiting, Waiting::NoSuitableNode(_)) {
         return Err(waiting);
     }
-    let blocker = find_blocker(reconciler, task, |gone| {
-        let mut nodes = gone.iter().filter_map(|other| other.node);
-        nodes.any(|node| fits_without(reconciler, capacity, needs, affinity, gone, node))
-            && is_within_quota(reconciler, capacity, task, gone)
+    let blocker = find_blocker(reconciler, task, |excluded| {
+        let mut nodes = excluded.iter().filter_map(|other| other.node);
+        nodes.any(|node| fits_without(reconciler, capacity, needs, affinity, excluded, node))
+            && is_within_quota(reconciler, capacity, task, excluded)
     });
     let old = blocker.ok_or(waiting)?;
     place_behind(reconciler, capacity, task, &old).ok_or_else(|| stop(reconciler, &old))
@@ -81,7 +81,7 @@ pub(crate) fn fall_back_for_quota(
     task: &Task,
     waiting: Waiting,
 ) -> Waiting {
-    let fits = |gone: &[Arc<Task>]| is_within_quota(reconciler, capacity, task, gone);
+    let fits = |excluded: &[Arc<Task>]| is_within_quota(reconciler, capacity, task, excluded);
     find_blocker(reconciler, task, fits).map_or(waiting, |old| stop(reconciler, &old))
 }
 
@@ -105,12 +105,15 @@ fn find_blocker(
         .filter(|old| old.occupies_node() && !reconciler.is_lost(old))
         .cloned()
         .collect();
-    let with_place = |old: &&Arc<Task>| fits(std::slice::from_ref(*old));
+    let frees_capacity = |old: &&Arc<Task>| fits(std::slice::from_ref(*old));
     let mut stopping = old.iter().filter(|old| !old.is_wanted());
-    if let Some(old) = stopping.find(with_place) {
+    if let Some(old) = stopping.find(frees_capacity) {
         return Some(old.clone());
     }
-    let old = old.iter().filter(|old| old.is_wanted()).find(with_place)?;
+    let old = old
+        .iter()
+        .filter(|old| old.is_wanted())
+        .find(frees_capacity)?;
     // Other tasks of the service may be stopping. If they free enough capacity, this slot's old
     // task can keep running.
     let leaving: Vec<Arc<Task>> = reconciler
@@ -128,10 +131,10 @@ fn is_within_quota(
     reconciler: &ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,
     task: &Task,
-    gone: &[Arc<Task>],
+    excluded: &[Arc<Task>],
 ) -> bool {
-    let gone = gone.iter().map(AsRef::as_ref);
-    quota::exceeded_without(reconciler, capacity, task.spec_version, gone).is_none()
+    let excluded = excluded.iter().map(AsRef::as_ref);
+    quota::exceeded_without(reconciler, capacity, task.spec_version, excluded).is_none()
 }
 
 /// Returns whether node `at` is eligible once the tasks in `gone` have stopped.
@@ -140,16 +143,16 @@ fn fits_without(
     capacity: &CapacityTracker<'_>,
     needs: &Requirements<'_>,
     affinity: &Affinity<'_>,
-    gone: &[Arc<Task>],
+    excluded: &[Arc<Task>],
     at: NodeId,
 ) -> bool {
     let Some(node) = reconciler.state.node(at) else {
         return false;
     };
     let mut usage = capacity.usage(at).clone();
-    for other in gone.iter().filter(|other| other.node == Some(at)) {
+    for other in excluded.iter().filter(|other| other.node == Some(at)) {
         usage.remove(&other.reserved, other.claims.as_deref(), other.is_wanted());
     }
-    let own = own_on(reconciler, at);
+    let own = replicas_on(reconciler, at);
     needs.reject(node, &usage, own).is_none() && affinity.reject(node).is_none()
 }

@@ -43,7 +43,7 @@ pub(crate) fn is_bound(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool 
 
 /// Returns the name of a volume that ties a placed task to its node: one that is bound there, or is
 /// about to be.
-pub(crate) fn holding(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<String> {
+pub(crate) fn pinning_volume(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<String> {
     let node = task.node?;
     let mut uses = of(reconciler, task).into_iter();
     let held =

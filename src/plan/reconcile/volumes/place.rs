@@ -78,7 +78,7 @@ pub(crate) fn preferred_node(
         return Ok(None);
     }
     let filters = Filters::new(reconciler, capacity, reconciler.placing_spec_of(task));
-    let held = super::holding(reconciler, task).zip(task.node);
+    let held = super::pinning_volume(reconciler, task).zip(task.node);
     let required = match held {
         Some((volume, node)) => Some(Required {
             volume,
@@ -88,7 +88,7 @@ pub(crate) fn preferred_node(
     };
     match required {
         Some(required) => filters
-            .among(reconciler.state, capacity, &required)
+            .best_among(reconciler.state, capacity, &required)
             .map(Some),
         None => Ok(filters.free_holder(reconciler.state, capacity, &uses)),
     }
@@ -121,7 +121,7 @@ fn choose(
     let uses = super::of(reconciler, task);
     if let Some(required) = required(state, &uses)? {
         let node = filters
-            .among(state, capacity, &required)
+            .best_among(state, capacity, &required)
             .or_else(|waiting| {
                 let mut nodes = required.nodes.iter();
                 let predecessor = nodes.find_map(|node| {
@@ -138,7 +138,7 @@ fn choose(
         if filters.reject(state, capacity, node).is_none() {
             return Ok(Some(node));
         }
-        if let Some(waiting) = brief_outage(reconciler, node) {
+        if let Some(waiting) = wait_for_brief_outage(reconciler, node) {
             return Err(waiting);
         }
         if let Some(outcome) = wait_for_predecessor(reconciler, capacity, filters, task, node) {
@@ -268,7 +268,7 @@ fn previous_node(
 
 /// Makes a task wait if `node`, which has its slot's copy of a volume, has only just gone down. A
 /// brief outage then does not separate the replica from its data.
-fn brief_outage(reconciler: &mut ServiceReconciler<'_>, node: NodeId) -> Option<Waiting> {
+fn wait_for_brief_outage(reconciler: &mut ServiceReconciler<'_>, node: NodeId) -> Option<Waiting> {
     let node = reconciler
         .state
         .node(node)
@@ -317,11 +317,15 @@ impl Filters<'_> {
         let eligible = nodes.filter(|node| self.reject(state, capacity, *node).is_none());
         eligible.min_by_key(|node| {
             let penalty = state.node(*node).map(|it| self.needs.admission.penalty(it));
-            (penalty, self.own_on(*node), capacity.usage(*node).active)
+            (
+                penalty,
+                self.replicas_on(*node),
+                capacity.usage(*node).active,
+            )
         })
     }
 
-    fn among(
+    fn best_among(
         &self,
         state: &State,
         capacity: &CapacityTracker<'_>,
@@ -353,7 +357,7 @@ impl Filters<'_> {
         self.best(
             state,
             capacity,
-            holders.filter(|node| self.own_on(*node) == 0),
+            holders.filter(|node| self.replicas_on(*node) == 0),
         )
     }
 

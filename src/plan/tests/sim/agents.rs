@@ -25,7 +25,7 @@ pub(crate) enum Image {
     /// The engine never gets it started.
     Stalls,
     /// Ignores requests to stop.
-    Stays,
+    IgnoresStop,
     /// Exits with 1 after so many seconds.
     Crashes(u64),
     /// Exits with 0 after so many seconds.
@@ -52,7 +52,7 @@ struct Container {
     /// Seconds in that state.
     age: u64,
     /// Seconds that it stays in that state before the next step.
-    patience: u64,
+    step_delay_s: u64,
     /// Init containers that have run.
     inits: usize,
 }
@@ -157,7 +157,7 @@ impl Agents {
                     && *ready != task.is_ready()
                 {
                     reports.push(TaskReport {
-                        container: Some(probed(task, *ready)),
+                        container: Some(readiness_status(task, *ready)),
                         ..report(node.id, task.id, TaskState::Running, now)
                     });
                 }
@@ -195,7 +195,7 @@ impl Agents {
         let container = self.containers.entry(task.id).or_insert(Container {
             state: TaskState::Accepted,
             age: 0,
-            patience: 1,
+            step_delay_s: 1,
             inits: 0,
         });
         container.state
@@ -206,7 +206,7 @@ impl Agents {
         let container = self.containers.entry(task.id).or_insert(Container {
             state: TaskState::Preparing,
             age: 0,
-            patience: 1,
+            step_delay_s: 1,
             inits: 0,
         });
         if task.desired == DesiredState::Running && container.state <= TaskState::Running {
@@ -221,7 +221,7 @@ impl Agents {
     }
 
     fn step(&mut self, task: &Task, image: Image) -> TaskState {
-        let patience = self
+        let step_delay_s = self
             .jitter
             .as_mut()
             .map_or(1, |ids| u64::try_from(ids.next_bits() % 4).unwrap_or(0) + 1);
@@ -229,7 +229,7 @@ impl Agents {
             // A container is created only for a task that is new to its agent.
             state: task.status.state,
             age: 0,
-            patience,
+            step_delay_s,
             inits: 0,
         });
         container.age += 1;
@@ -238,7 +238,7 @@ impl Agents {
             *container = Container {
                 state: next,
                 age: 0,
-                patience,
+                step_delay_s,
                 inits: container.inits,
             };
         }
@@ -248,13 +248,13 @@ impl Agents {
 
 fn next_state(task: &Task, container: &Container, image: Image) -> TaskState {
     let state = container.state;
-    let patient = container.age < container.patience;
+    let is_delayed = container.age < container.step_delay_s;
     if state > TaskState::Running {
         return state;
     }
     if task.desired >= DesiredState::Shutdown {
         let started = state >= TaskState::Starting;
-        return if started && (patient || image == Image::Stays) {
+        return if started && (is_delayed || image == Image::IgnoresStop) {
             state
         } else {
             TaskState::Shutdown
@@ -266,7 +266,7 @@ fn next_state(task: &Task, container: &Container, image: Image) -> TaskState {
             Image::Exits(after) if container.age >= after => TaskState::Complete,
             _ => state,
         },
-        _ if patient => state,
+        _ if is_delayed => state,
         // After the restart delay, creating and starting the container take one step.
         TaskState::Accepted | TaskState::Ready | TaskState::Starting
             if task.desired == DesiredState::Running =>
@@ -302,7 +302,7 @@ fn report(node: NodeId, task: TaskId, state: TaskState, at: Timestamp) -> TaskRe
 }
 
 /// Returns the status of a running task whose readiness has changed.
-fn probed(task: &Task, ready: bool) -> ContainerStatus {
+fn readiness_status(task: &Task, ready: bool) -> ContainerStatus {
     let reason = if ready { "" } else { "readiness probe failed" };
     let detail = TaskDetail {
         sequence: task.detail().map_or(0, |it| it.sequence) + 1,

@@ -7,7 +7,7 @@ use swarmr_state::{Change, Command, Op, Service, State, Task};
 /// Asserts that no task that a plan places shares its node with a task that violates either one's
 /// anti-affinity. It checks the state after the whole plan, because a task is created together with
 /// its node, and a task that makes way for it may be stopped later in the plan.
-pub(crate) fn keeps_apart(state: &State, plan: &Plan) {
+pub(crate) fn assert_anti_affinity(state: &State, plan: &Plan) {
     if state.services_keeping_apart().next().is_none() {
         return;
     }
@@ -27,7 +27,8 @@ pub(crate) fn keeps_apart(state: &State, plan: &Plan) {
             let own = other.service == task.service;
             if counts && !(own && has_successor(&state, other)) {
                 assert!(
-                    !keep_apart(&state, task, other) && !keep_apart(&state, other, task),
+                    !has_anti_affinity(&state, task, other)
+                        && !has_anti_affinity(&state, other, task),
                     "{task:#?} was put beside {other:#?}"
                 );
             }
@@ -46,7 +47,7 @@ fn has_successor(state: &State, task: &Task) -> bool {
 }
 
 /// Returns whether one task's service has a required per-host anti-affinity to the other's.
-fn keep_apart(state: &State, one: &Task, other: &Task) -> bool {
+fn has_anti_affinity(state: &State, one: &Task, other: &Task) -> bool {
     let (Some(one), Some(other)) = (state.service(one.service), state.service(other.service))
     else {
         return false;

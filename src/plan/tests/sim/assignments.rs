@@ -10,7 +10,7 @@ use swarmr_state::assignment::{AssignmentCache, AssignmentDelta, AssignmentParts
 use swarmr_state::command::{RaiseLevel, ServiceChange};
 use swarmr_state::{ClusterVersion, Command, Op, Reply, State};
 
-use crate::history::{Event, equipped, event};
+use crate::history::{Event, event, host_with_devices};
 use crate::rounds::rounds;
 use crate::shapes::shape;
 use crate::world::World;
@@ -126,14 +126,14 @@ proptest! {
         let mut world = World::at_level(seed, level);
         world.agents.jitter(seed);
         for name in ["n2", "n3"] {
-            world.add_node(&equipped(name));
+            world.add_node(&host_with_devices(name));
         }
         let networks = world.create_networks();
-        world.happen(&Event::Create(first), |_| {});
+        world.apply_event(&Event::Create(first), |_| {});
         let start = [Step::Connect(0, bits), Step::General(Box::new(Event::Advance(6)))];
         for step in start.into_iter().chain(steps) {
             match step {
-                Step::General(event) => world.happen(&event, |_| {}),
+                Step::General(event) => world.apply_event(&event, |_| {}),
                 Step::Connect(n, bits) => world.connect(n, bits, networks),
                 Step::Weigh(n, weight) => {
                     let nodes: Vec<_> = world.state.nodes().map(|node| node.id).collect();

@@ -6,7 +6,7 @@ use swarmr_spec::{Nanos, Timestamp};
 use crate::loads::{Amount, is_due};
 use crate::nodes::Machine;
 use crate::rounds::rounds;
-use crate::specs::{Words, spec};
+use crate::specs::{Settings, spec};
 use crate::world::{START, World};
 
 /// Monitors a service with a target of 100 connections per second for each task.
@@ -60,7 +60,7 @@ proptest! {
     #![proptest_config(rounds(60))]
 
     #[test]
-    fn a_service_keeps_its_bounds_and_its_window_and_comes_to_rest(
+    fn autoscaler_respects_bounds_and_window_and_converges(
         seed in any::<u64>(),
         (min, more) in (1..4u64, 1..16u64),
         window_s in 20..80i64,
@@ -70,7 +70,7 @@ proptest! {
         let window = Nanos::from_secs(window_s);
         let settings = format!("min={min},max={max},requests=100/s,scale-down-after={window_s}s");
         let words = [("replicas", min.to_string()), ("autoscale", settings)];
-        let words: Words = words.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
+        let words: Settings = words.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         let mut world = World::new(seed);
         world.add_node(&Machine::named("n2"));
         world.create_service(spec("web", &words));

@@ -5,7 +5,7 @@ use swarmr_plan::{ClockReading, SteadyClock};
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::{Op, Reply};
 
-use crate::history::{Event, equipped, event};
+use crate::history::{Event, event, host_with_devices};
 use crate::rounds::rounds;
 use crate::shapes::shape;
 use crate::world::{START, World};
@@ -72,8 +72,8 @@ proptest! {
         let [mut steady, mut jumping] = [(); 2].map(|()| {
             let mut world = World::new(seed);
             world.agents.jitter(seed);
-            world.add_node(&equipped("n2"));
-            world.add_node(&equipped("n3"));
+            world.add_node(&host_with_devices("n2"));
+            world.add_node(&host_with_devices("n3"));
             world
         });
         let start = [(Event::Create(first), None), (Event::Advance(6), None)];
@@ -85,8 +85,8 @@ proptest! {
                 jumping.set_wall_clock(Nanos::from_secs(error));
             }
             let event = without_schedule(event);
-            steady.happen(&event, |_| {});
-            jumping.happen(&event, |_| {});
+            steady.apply_event(&event, |_| {});
+            jumping.apply_event(&event, |_| {});
             prop_assert_eq!(steady.outcome(), jumping.outcome(), "after {:?}", event);
         }
     }

@@ -8,12 +8,12 @@ use test_support::golden_file;
 use crate::script;
 
 fn compare(name: &str) {
-    let path = folder().join(format!("{name}.txt"));
+    let path = golden_dir().join(format!("{name}.txt"));
     let script = std::fs::read_to_string(&path).expect("the script");
     golden_file::assert_matches(path, &script::run(&script));
 }
 
-fn folder() -> PathBuf {
+fn golden_dir() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/sim/scripts")
 }
 
@@ -29,7 +29,7 @@ macro_rules! goldens {
         #[test]
         fn every_script_is_run() {
             let run = [$(concat!($script, ".txt")),*];
-            for entry in std::fs::read_dir(folder()).expect("the folder") {
+            for entry in std::fs::read_dir(golden_dir()).expect("the folder") {
                 let name = entry.expect("an entry").file_name();
                 let name = name.to_string_lossy();
                 assert!(

@@ -127,7 +127,7 @@ pub(crate) fn event() -> impl Strategy<Value = Event> {
 }
 
 /// Returns a host with two SSDs and two GPUs.
-pub(crate) fn equipped(name: &str) -> Machine {
+pub(crate) fn host_with_devices(name: &str) -> Machine {
     let gpu = |id: &str| Device {
         kind: "gpu".to_owned(),
         id: id.to_owned(),
@@ -143,11 +143,11 @@ pub(crate) fn equipped(name: &str) -> Machine {
 
 impl World {
     /// Applies one event, as far as it is applicable, and lets the leader react.
-    pub(crate) fn happen(&mut self, event: &Event, mut seen: impl FnMut(&Self)) {
+    pub(crate) fn apply_event(&mut self, event: &Event, mut seen: impl FnMut(&Self)) {
         match event {
             Event::AddNode => {
                 let name = format!("n{}", self.state.nodes().count() + 1);
-                self.add_node(&equipped(&name));
+                self.add_node(&host_with_devices(&name));
             }
             Event::NodeDown(n) => self.nth_node(*n, |world, node| {
                 world.observe(node, NodeState::Down);
@@ -216,7 +216,7 @@ impl World {
                 world.change_service(service.id, ServiceChange::Spec(spec));
             }),
             Event::Inventory(n, all) => self.nth_node(*n, |world, node| {
-                let mut machine = equipped("");
+                let mut machine = host_with_devices("");
                 if !all {
                     machine.has = vec![GenericResource::discrete("ssd", 1)];
                     machine.devices.truncate(1);

@@ -34,16 +34,16 @@ impl Jobs {
         }
         for service in world.state.services() {
             let Some(job) = &service.job else { continue };
-            self.one_run_for_each_time(service.id, job);
-            self.nothing_is_done_twice(world, service);
+            self.assert_one_run_per_due_time(service.id, job);
+            self.assert_no_duplicate_completion(world, service);
             records_are_bounded(service, job);
-            runs_side_by_side(service, job);
-            no_more_at_once_than_allowed(world, service);
+            check_concurrent_runs(service, job);
+            assert_concurrency_limit(world, service);
             self.stopped_runs_end_first(world, service, job);
         }
     }
 
-    fn one_run_for_each_time(&mut self, service: ServiceId, job: &Job) {
+    fn assert_one_run_per_due_time(&mut self, service: ServiceId, job: &Job) {
         for run in job.runs() {
             if let Cause::Due(at) = run.cause {
                 let number = *self.runs.entry((service, at)).or_insert(run.number);
@@ -53,7 +53,7 @@ impl Jobs {
         }
     }
 
-    fn nothing_is_done_twice(&mut self, world: &World, service: &Service) {
+    fn assert_no_duplicate_completion(&mut self, world: &World, service: &Service) {
         if let Mode::ReplicatedJob(job) = &service.spec.mode {
             // A slot beyond the total starts afresh if the job is scaled up again.
             let total = job.total_completions();
@@ -72,7 +72,7 @@ impl Jobs {
                 self.done.insert((service.id, task.slot));
             }
         }
-        for task in living(world, service) {
+        for task in live_tasks(world, service) {
             let again = self.done.contains(&(service.id, task.slot));
             assert!(!again, "done already: {task:#?}");
         }
@@ -90,12 +90,15 @@ impl Jobs {
             running.extend(task.slot.run().filter(|_| counts));
         }
         let newest = job.run(job.iteration);
-        let patient = newest.is_none_or(|run| world.now - run.started_at < WAIT_LIMIT);
-        assert!(running.len() <= 1 || !patient, "runs {running:?} at once");
+        let is_within_limit = newest.is_none_or(|run| world.now - run.started_at < WAIT_LIMIT);
+        assert!(
+            running.len() <= 1 || !is_within_limit,
+            "runs {running:?} at once"
+        );
     }
 }
 
-fn living<'a>(world: &'a World, service: &Service) -> impl Iterator<Item = &'a Task> {
+fn live_tasks<'a>(world: &'a World, service: &Service) -> impl Iterator<Item = &'a Task> {
     world
         .state
         .tasks_of(service.id)
@@ -114,7 +117,7 @@ fn records_are_bounded(service: &Service, job: &Job) {
     assert!(count <= most, "{count} records, {kept} kept, {live} live");
 }
 
-fn runs_side_by_side(service: &Service, job: &Job) {
+fn check_concurrent_runs(service: &Service, job: &Job) {
     let live: Vec<u64> = job.live_runs().map(|run| run.number).collect();
     let schedule = service.spec.schedule();
     let most = match schedule.map(|schedule| schedule.concurrency) {
@@ -128,12 +131,12 @@ fn runs_side_by_side(service: &Service, job: &Job) {
 }
 
 /// No random event changes a job's concurrency, so the limit must hold for all of its tasks.
-fn no_more_at_once_than_allowed(world: &World, service: &Service) {
+fn assert_concurrency_limit(world: &World, service: &Service) {
     let Mode::ReplicatedJob(job) = &service.spec.mode else {
         return;
     };
     let mut slots: BTreeMap<u64, BTreeSet<Slot>> = BTreeMap::new();
-    for task in living(world, service) {
+    for task in live_tasks(world, service) {
         let run = task.slot.run().expect("a job's tasks belong to runs");
         slots.entry(run).or_default().insert(task.slot);
         let number = task.slot.number().expect("slots have numbers");
@@ -155,7 +158,7 @@ fn no_more_at_once_than_allowed(world: &World, service: &Service) {
 /// has tasks, but no more than it needs.
 pub(crate) fn rest(world: &World, service: &Service) {
     let Some(job) = &service.job else { return };
-    for task in living(world, service) {
+    for task in live_tasks(world, service) {
         let run = task.slot.run().expect("a job's tasks belong to runs");
         assert!(
             job.is_live(run),
@@ -176,8 +179,8 @@ pub(crate) fn rest(world: &World, service: &Service) {
         });
         let live = slots_with(&|task| task.is_wanted() && !task.has_ended());
         if let Some(end) = &run.end {
-            let standing = Some(run.number) == job.standing_run().map(|run| run.number);
-            if standing {
+            let is_reopenable = Some(run.number) == job.standing_run().map(|run| run.number);
+            if is_reopenable {
                 assert_eq!(end.completed, done, "{run:#?}");
             }
             assert_eq!(end.failed > 0, end.outcome == Outcome::Failed, "{run:#?}");

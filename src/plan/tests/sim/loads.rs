@@ -43,7 +43,7 @@ pub(crate) fn put(load: &mut Load, word: &str) {
 
 impl World {
     /// Evaluates all autoscaled services once. Returns whether anything was proposed.
-    pub(crate) fn look_at_loads(&mut self) -> bool {
+    pub(crate) fn run_autoscaler(&mut self) -> bool {
         let measured = self.measured();
         let services: Vec<ServiceId> = self.state.services().map(|it| it.id).collect();
         let advice = |id| autoscale(&self.state, id, &measured, self.time())?.change;
@@ -93,14 +93,14 @@ impl World {
                 .filter(|task| self.state.is_serving(task))
                 .collect();
             for task in &tasks {
-                measured.insert(task.id, figures(service, load, tasks.len()));
+                measured.insert(task.id, scaling_metrics(service, load, tasks.len()));
             }
         }
         measured
     }
 }
 
-fn figures(service: &Service, load: &Load, tasks: usize) -> ScalingMetrics {
+fn scaling_metrics(service: &Service, load: &Load, tasks: usize) -> ScalingMetrics {
     let of = |name: &str, share: f64| {
         load.get(name).map(|amount| match amount {
             Amount::Each(percent) => percent / 100.0 * share,

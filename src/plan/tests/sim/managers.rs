@@ -13,14 +13,14 @@ use swarmr_state::{ClusterVersion, Node, Op, Reply};
 use crate::nodes::Machine;
 use crate::rounds::rounds;
 use crate::show::clock;
-use crate::specs::{Words, spec};
+use crate::specs::{Settings, spec};
 use crate::world::World;
 
 /// More role changes than any cluster in these tests needs to converge.
 const CHANGES: usize = 60;
 
 impl World {
-    pub(crate) fn want_managers(&mut self, managers: u8) -> Reply {
+    pub(crate) fn set_desired_managers(&mut self, managers: u8) -> Reply {
         let cluster = self.state.cluster().expect("a cluster");
         let version = cluster.meta.version;
         let mut spec = cluster.spec.clone();
@@ -38,16 +38,19 @@ impl World {
     }
 
     /// Advances time and returns one line for each change of the managers.
-    pub(crate) fn watch_managers(&mut self, length: Nanos) -> String {
-        let end = self.now + length;
-        let mut told = String::new();
+    pub(crate) fn watch_managers(&mut self, duration: Nanos) -> String {
+        let end = self.now + duration;
+        let mut output = String::new();
         loop {
             while let Some(line) = self.change_managers() {
-                told.push_str(&line);
-                let changes = told.lines().count();
-                assert!(changes <= CHANGES, "the managers do not converge:\n{told}");
+                output.push_str(&line);
+                let changes = output.lines().count();
+                assert!(
+                    changes <= CHANGES,
+                    "the managers do not converge:\n{output}"
+                );
             }
-            let wake_at = self.outlook().wake_at;
+            let wake_at = self.autopilot_status().wake_at;
             let Some(at) = wake_at.filter(|at| *at <= end) else {
                 break;
             };
@@ -57,8 +60,8 @@ impl World {
         let names: Vec<String> = voters(self).map(|it| self.node_name(it.id)).collect();
         let at = clock(end);
         let names = names.join(" ");
-        let _ = writeln!(told, "{at:<5} {names}: {}", self.outlook());
-        told
+        let _ = writeln!(output, "{at:<5} {names}: {}", self.autopilot_status());
+        output
     }
 
     /// Performs the next change of the managers that needs no time to pass, and returns its log
@@ -67,8 +70,8 @@ impl World {
         if self.follow_roles() {
             return Some(String::new());
         }
-        let outlook = self.outlook();
-        let (id, role) = outlook.change?;
+        let autopilot_status = self.autopilot_status();
+        let (id, role) = autopilot_status.change?;
         let votes = |node: &Node| node.member.is_some();
         let known = self.state.node(id).expect("a node of the cluster");
         // A manager that has no vote yet may be demoted at any time.
@@ -76,15 +79,15 @@ impl World {
         let differs = |it: &Node| it.is_manager() != votes(it) && !it.is_down();
         let other = |it: &Arc<Node>| it.id != id && differs(it);
         let is_alone = is_given_up || !self.state.nodes().any(other);
-        assert!(is_alone, "two changes at once: {outlook:?}");
+        assert!(is_alone, "two changes at once: {autopilot_status:?}");
         let reply = self.set_role(id, role);
         assert!(
             matches!(reply, Reply::Written { .. }),
-            "{reply:?}: {outlook:?}"
+            "{reply:?}: {autopilot_status:?}"
         );
         let at = clock(self.now);
         let name = self.node_name(id);
-        let why = outlook.why;
+        let why = autopilot_status.why;
         Some(format!("{at:<5} {name} {role}: {why}\n"))
     }
 
@@ -110,14 +113,14 @@ impl World {
         true
     }
 
-    fn outlook(&self) -> AutopilotStatus {
+    fn autopilot_status(&self) -> AutopilotStatus {
         let ready = voters(self).filter(|it| it.status.state == NodeState::Ready);
         let group = Voters {
             nodes: voters(self).map(|it| it.id).collect(),
             leader: ready.map(|it| it.id).next(),
         };
-        let outlook = choose_managers(&self.state, &group, self.now);
-        outlook.expect("a cluster that chooses its managers")
+        let autopilot_status = choose_managers(&self.state, &group, self.now);
+        autopilot_status.expect("a cluster that chooses its managers")
     }
 }
 
@@ -174,7 +177,7 @@ fn event() -> impl Strategy<Value = Event> {
 }
 
 /// Applies an event, unless it would lose the quorum, after which nothing could be changed.
-fn happen(world: &mut World, event: Event) {
+fn apply_event(world: &mut World, event: Event) {
     let nth = |world: &World, n: usize| {
         let count = world.state.nodes().len();
         let node = world.state.nodes().nth(n % count);
@@ -219,7 +222,7 @@ fn happen(world: &mut World, event: Event) {
             world.set_availability(nth(world, n), availability);
         }
         Event::Want(managers) => {
-            world.want_managers(managers);
+            world.set_desired_managers(managers);
         }
         Event::Wait(seconds) => {
             world.watch_managers(Nanos::from_secs(seconds.into()));
@@ -235,9 +238,9 @@ fn happen(world: &mut World, event: Event) {
 
 /// Asserts the properties of a cluster that has converged.
 fn verify(world: &World) {
-    let outlook = world.outlook();
+    let autopilot_status = world.autopilot_status();
     let count = voters(world).count();
-    assert!(count % 2 == 1, "{count} managers: {outlook:?}");
+    assert!(count % 2 == 1, "{count} managers: {autopilot_status:?}");
     let is_fit = |node: &&Node| {
         node.status.state == NodeState::Ready && Autopilot::allows(&node.spec.labels)
     };
@@ -249,7 +252,7 @@ fn verify(world: &World) {
         .collect();
     let (managers, spares): (Vec<&Node>, Vec<&Node>) =
         fit.iter().copied().partition(|node| node.member.is_some());
-    let most = outlook.wanted.min(fit.len());
+    let most = autopilot_status.wanted.min(fit.len());
     let most_odd = if most.is_multiple_of(2) {
         most.saturating_sub(1)
     } else {
@@ -258,11 +261,11 @@ fn verify(world: &World) {
     let keeps_a_lost_one = count == most + 1 && managers.len() == most && most.is_multiple_of(2);
     assert!(
         managers.len() == most_odd || keeps_a_lost_one,
-        "{outlook:?}"
+        "{autopilot_status:?}"
     );
     assert!(
         managers.len() == count || keeps_a_lost_one || fit.is_empty(),
-        "{outlook:?}"
+        "{autopilot_status:?}"
     );
 
     let in_zone = |nodes: &[&Node], zone: &str| {
@@ -272,15 +275,17 @@ fn verify(world: &World) {
         here.count()
     };
     let zones = ["", "0", "1", "2", "3"];
-    let bearable = count / 2;
+    let tolerated_failures = count / 2;
     let spares: Vec<&Node> = spares.into_iter().filter(|it| it.takes_tasks()).collect();
     let could = zones.map(|zone| {
         let all = in_zone(&managers, zone) + in_zone(&spares, zone);
-        all.min(bearable)
+        all.min(tolerated_failures)
     });
-    let crowded = zones.iter().any(|zone| in_zone(&managers, zone) > bearable);
+    let crowded = zones
+        .iter()
+        .any(|zone| in_zone(&managers, zone) > tolerated_failures);
     let could_be_better = managers.len() == count && could.iter().sum::<usize>() >= count;
-    assert!(!(crowded && could_be_better), "zones: {outlook:?}");
+    assert!(!(crowded && could_be_better), "zones: {autopilot_status:?}");
 }
 
 /// The managers would reject its promotion every time.
@@ -299,24 +304,27 @@ fn a_node_with_an_older_swarmr_is_not_chosen() {
     for name in ["n2", "n3"] {
         world.add_node(&Machine::named(name));
     }
-    world.want_managers(3);
-    let told = world.watch_managers(Nanos::from_secs(60));
+    world.set_desired_managers(3);
+    let output = world.watch_managers(Nanos::from_secs(60));
     let rests = "n1: 3 desired, 1 available: n2 runs an older version of swarmr\n";
-    assert!(told.lines().count() == 1 && told.ends_with(rests), "{told}");
+    assert!(
+        output.lines().count() == 1 && output.ends_with(rests),
+        "{output}"
+    );
 }
 
 proptest! {
     #![proptest_config(rounds(300))]
 
     #[test]
-    fn managers_come_to_rest_and_never_lose_their_quorum(
+    fn managers_converge_and_never_lose_quorum(
         wanted in prop::sample::select(vec![1, 3, 5, 7]),
         events in prop::collection::vec(event(), 0..50),
     ) {
         let mut world = World::new(1);
-        world.want_managers(wanted);
+        world.set_desired_managers(wanted);
         for event in events {
-            happen(&mut world, event);
+            apply_event(&mut world, event);
         }
         world.watch_managers(Nanos::from_secs(3_600));
         let rests = world.watch_managers(Nanos::from_secs(3_600));
@@ -335,7 +343,7 @@ fn a_taint_is_an_ordinary_label_below_the_third_level() {
         let mut world = World::at_level(1, level);
         let node = world.state.nodes().next().expect("a node").id;
         world.taint_node(node, "gpu:NoSchedule", true);
-        world.create_service(spec("web", &Words::new()));
+        world.create_service(spec("web", &Settings::new()));
         world.plan();
         let id = world.task_named("web.1").expect("a desired task");
         let task = world.state.task(id).expect("the task");

@@ -10,13 +10,13 @@ use swarmr_state::command::ServiceChange;
 use crate::nodes::Machine;
 use crate::properties::live;
 use crate::rounds::rounds;
-use crate::specs::{Words, spec};
+use crate::specs::{Settings, spec};
 use crate::world::World;
 
 /// A randomly generated node: its CPUs, zone, rack and whether it accepts tasks.
-type Drawn = (i64, Option<u8>, u8, bool);
+type NodeParams = (i64, Option<u8>, u8, bool);
 
-fn drawn() -> impl Strategy<Value = Drawn> {
+fn node_params() -> impl Strategy<Value = NodeParams> {
     (
         1..6i64,
         prop::option::weighted(0.8, 0..3u8),
@@ -25,7 +25,7 @@ fn drawn() -> impl Strategy<Value = Drawn> {
     )
 }
 
-fn cluster(seed: u64, nodes: &[Drawn]) -> World {
+fn cluster(seed: u64, nodes: &[NodeParams]) -> World {
     let mut world = World::new(seed);
     let first = world.state.nodes().next().expect("n1").id;
     world.set_availability(first, Availability::Drain);
@@ -45,7 +45,7 @@ fn cluster(seed: u64, nodes: &[Drawn]) -> World {
     world
 }
 
-fn words(pairs: &[(&str, String)]) -> Words {
+fn words(pairs: &[(&str, String)]) -> Settings {
     let pairs = pairs.iter();
     pairs
         .map(|(key, value)| ((*key).to_owned(), value.clone()))
@@ -89,7 +89,7 @@ proptest! {
     #[test]
     fn branches_are_within_one(
         seed in any::<u64>(),
-        nodes in prop::collection::vec(drawn(), 1..9),
+        nodes in prop::collection::vec(node_params(), 1..9),
         counts in prop::collection::vec(0..30u64, 1..4),
         strategy in prop::sample::select(vec!["spread", "binpack"]),
     ) {
@@ -122,8 +122,8 @@ proptest! {
         cpus in 1..5u64,
         count in 0..25u64,
     ) {
-        let drawn: Vec<Drawn> = (0..nodes).map(|_| (size, None, 0, true)).collect();
-        let mut world = cluster(seed, &drawn);
+        let node_params: Vec<NodeParams> = (0..nodes).map(|_| (size, None, 0, true)).collect();
+        let mut world = cluster(seed, &node_params);
         world.create_service(spec("web", &words(&[
             ("replicas", count.to_string()),
             ("cpus", cpus.to_string()),
@@ -140,9 +140,9 @@ proptest! {
 
     /// Following a suggestion lets one more task run.
     #[test]
-    fn remedies_help(
+    fn suggested_fix_lets_one_more_task_run(
         seed in any::<u64>(),
-        nodes in prop::collection::vec(drawn(), 1..6),
+        nodes in prop::collection::vec(node_params(), 1..6),
         replicas in 1..6u64,
         cpus in 1..7u64,
         most in 0..3u64,

@@ -42,7 +42,7 @@ impl World {
         text
     }
 
-    pub(crate) fn rehearse(&self, name: &str, spec: ServiceSpec) -> String {
+    pub(crate) fn dry_run(&self, name: &str, spec: ServiceSpec) -> String {
         let (id, op) = match self.state.find_service(name) {
             Ok(service) => (
                 service.id,
@@ -66,12 +66,12 @@ impl World {
                 )
             }
         };
-        let rehearsal = match planning::dry_run(&self.state, op, (id, name), self.time()) {
-            Ok(rehearsal) => rehearsal,
+        let result = match planning::dry_run(&self.state, op, (id, name), self.time()) {
+            Ok(result) => result,
             Err(why) => return format!("refused: {why}\n"),
         };
         let mut text = String::new();
-        for step in &rehearsal.steps {
+        for step in &result.steps {
             let node = if step.node.is_empty() {
                 String::new()
             } else {
@@ -96,10 +96,10 @@ impl World {
             );
             let _ = writeln!(text, "{}", line.trim_end());
         }
-        if rehearsal.steps.is_empty() {
+        if result.steps.is_empty() {
             text.push_str("nothing would happen\n");
         }
-        for waiting in &rehearsal.waiting {
+        for waiting in &result.waiting {
             let _ = writeln!(
                 text,
                 "{} is still pending at the end: {}",

@@ -10,10 +10,10 @@ use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 use swarmr_state::{Op, Task};
 
 use crate::agents::Image;
-use crate::history::equipped;
+use crate::history::host_with_devices;
 use crate::rounds::rounds;
 use crate::shapes::shape;
-use crate::specs::{Words, spec};
+use crate::specs::{Settings, spec};
 use crate::world::World;
 
 const MINUTE: Nanos = Nanos::from_secs(60);
@@ -24,7 +24,7 @@ const IMAGE: &str = "failing:1";
 fn world(seed: u64, level: ClusterVersion) -> World {
     let mut world = World::at_level(seed, level);
     for name in ["n2", "n3"] {
-        world.add_node(&equipped(name));
+        world.add_node(&host_with_devices(name));
     }
     assert_eq!(world.state.level(), level);
     world
@@ -35,7 +35,7 @@ fn rejected_service() -> World {
     let mut world = world(1, ClusterVersion::THIRD);
     world.agents.set_image(IMAGE, Image::Missing);
     let words = [("image", IMAGE), ("replicas", "1")];
-    let words: Words = words
+    let words: Settings = words
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into();
     world.create_service(spec("web", &words));

@@ -14,13 +14,13 @@ pub(crate) fn rounds(usual: u32) -> Config {
 /// Returns the configuration for one of several tests that split a property's histories and run in
 /// parallel.
 pub(crate) fn part(usual: u32, number: u32, of: u32) -> Config {
-    let rounds: u32 = said("SWARMR_TEST_ROUNDS").unwrap_or(usual);
-    let seed: u64 = said("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
+    let rounds: u32 = parse_env("SWARMR_TEST_ROUNDS").unwrap_or(usual);
+    let seed: u64 = parse_env("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
     println!("histories of PROPTEST_RNG_SEED={seed}, part {number}");
     Config {
         cases: rounds.div_ceil(of),
         failure_persistence: None,
-        max_shrink_iters: said("PROPTEST_MAX_SHRINK_ITERS").unwrap_or(2_000),
+        max_shrink_iters: parse_env("PROPTEST_MAX_SHRINK_ITERS").unwrap_or(2_000),
         // Generating a history must not take longer than running it.
         rng_algorithm: RngAlgorithm::XorShift,
         rng_seed: RngSeed::Fixed(seed.wrapping_add(u64::from(number) << 32)),
@@ -28,7 +28,7 @@ pub(crate) fn part(usual: u32, number: u32, of: u32) -> Config {
     }
 }
 
-fn said<T: std::str::FromStr>(variable: &str) -> Option<T> {
+fn parse_env<T: std::str::FromStr>(variable: &str) -> Option<T> {
     let text = std::env::var(variable).ok()?;
     let number = text.parse().ok();
     assert!(

@@ -87,7 +87,7 @@ fn measured(world: &World, requests_per_s: f64, active: u64, is_partial: bool) -
 }
 
 #[test]
-fn routed_requests_scale_up_but_partial_figures_do_not_scale_down() {
+fn routed_requests_scale_up_but_partial_metrics_do_not_scale_down() {
     let (world, id) = running("autoscale=max=9,requests=100/s");
     let advice = |rate, is_partial| {
         let measured = measured(&world, rate, 0, is_partial);

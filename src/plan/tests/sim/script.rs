@@ -56,14 +56,14 @@ use swarmr_state::{ClusterVersion, Op, Reply, Service};
 use crate::loads;
 use crate::nodes::Machine;
 use crate::show::clock;
-use crate::specs::{Words, spec};
-use crate::words::{device, image, length, list, number, resource};
+use crate::specs::{Settings, spec};
+use crate::words::{device, duration, image, list, number, resource};
 use crate::world::World;
 
 pub(crate) struct Script {
     world: World,
     /// The settings of each service, so that an update lists only what changes.
-    words: BTreeMap<String, Words>,
+    words: BTreeMap<String, Settings>,
 }
 
 /// Runs a script and returns it with the recorded output replaced by the actual output.
@@ -72,16 +72,16 @@ pub(crate) fn run(text: &str) -> String {
         world: World::new(7),
         words: BTreeMap::new(),
     };
-    let mut shown = String::new();
+    let mut output = String::new();
     for line in text.lines() {
         if line.starts_with('#') {
-            let _ = writeln!(shown, "{line}");
+            let _ = writeln!(output, "{line}");
         } else if let Some(command) = line.strip_prefix("> ") {
-            let _ = writeln!(shown, "{line}");
-            shown.push_str(&script.command(command));
+            let _ = writeln!(output, "{line}");
+            output.push_str(&script.command(command));
         }
     }
-    shown
+    output
 }
 
 impl Script {
@@ -148,7 +148,7 @@ impl Script {
             ["node", "drain", name, limit] => {
                 let limit = match *limit {
                     "now" => Nanos::ZERO,
-                    limit => length(limit),
+                    limit => duration(limit),
                 };
                 let node = self.node(name);
                 self.world.drain(node, Some(limit))
@@ -165,18 +165,18 @@ impl Script {
             ["node", verb, name] => self.node_verb(verb, name),
             ["network", "create", name, subnet @ ..] => self.create_network(name, subnet),
             ["service", "create", name, words @ ..] => {
-                let spec = self.reworded(name, words);
+                let spec = self.updated_spec(name, words);
                 self.world.create_service(spec)
             }
             ["service", "update", name, words @ ..] => {
-                let spec = self.reworded(name, words);
+                let spec = self.updated_spec(name, words);
                 self.change(name, ServiceChange::Spec(spec))
             }
-            ["service", "plan", name, words @ ..] => return self.rehearse(name, words),
+            ["service", "plan", name, words @ ..] => return self.dry_run(name, words),
             ["explain", name] => return self.titled(|world| world.explain(name)),
             ["service", "scale", scale] => {
                 let (name, count) = scale.split_once('=').expect("NAME=COUNT");
-                let spec = self.reworded(name, &[&format!("replicas={count}")]);
+                let spec = self.updated_spec(name, &[&format!("replicas={count}")]);
                 self.change(name, ServiceChange::Spec(spec))
             }
             ["service", "rollback", name] => self.change(name, ServiceChange::RollBack),
@@ -216,9 +216,9 @@ impl Script {
                 self.world.jump(time.parse().expect("a time of RFC 3339"));
                 Reply::Done
             }
-            ["wall", "clock", error] => self.world.set_wall_clock(length(error)),
+            ["wall", "clock", error] => self.world.set_wall_clock(duration(error)),
             ["jump", time] => {
-                self.world.jump(self.world.now + length(time));
+                self.world.jump(self.world.now + duration(time));
                 Reply::Done
             }
             ["image", behaviour, name, words @ ..] => {
@@ -230,7 +230,7 @@ impl Script {
             ["fail", name] => return self.end(name, TaskState::Failed),
             ["complete", name] => return self.end(name, TaskState::Complete),
             ["late", name] => {
-                let task = self.world.task_given_up(name).expect("a task given up");
+                let task = self.world.stopping_task(name).expect("a task given up");
                 self.world.agents.complete(task);
                 return String::new();
             }
@@ -239,10 +239,10 @@ impl Script {
                 self.world.limit_history(limit);
                 Reply::Done
             }
-            ["managers", "watch", time] => return self.world.watch_managers(length(time)),
+            ["managers", "watch", time] => return self.world.watch_managers(duration(time)),
             ["managers", count] => {
                 let count = count.parse().expect("a few");
-                self.world.want_managers(count)
+                self.world.set_desired_managers(count)
             }
             ["load", name, words @ ..] => {
                 let load = self.world.loads.entry((*name).to_owned()).or_default();
@@ -252,7 +252,7 @@ impl Script {
             ["call", name] => self.world.call(name),
             ["scaling", name] => return self.titled(|world| world.scaling(name)),
             ["advance", time] => {
-                self.world.advance(length(time), |_| {});
+                self.world.advance(duration(time), |_| {});
                 return String::new();
             }
             ["watch", name, time] => return self.watch(name, time),
@@ -387,7 +387,7 @@ impl Script {
         })
     }
 
-    fn reworded(&mut self, name: &str, words: &[&str]) -> swarmr_spec::ServiceSpec {
+    fn updated_spec(&mut self, name: &str, words: &[&str]) -> swarmr_spec::ServiceSpec {
         let known = self.words.entry(name.to_owned()).or_default();
         for word in words {
             let (key, value) = word.split_once('=').expect("KEY=VALUE");
@@ -402,14 +402,14 @@ impl Script {
     }
 
     /// Performs a dry run. The given settings are not kept.
-    fn rehearse(&mut self, name: &str, words: &[&str]) -> String {
+    fn dry_run(&mut self, name: &str, words: &[&str]) -> String {
         let known = self.words.get(name).cloned();
-        let spec = self.reworded(name, words);
+        let spec = self.updated_spec(name, words);
         match known {
             Some(known) => self.words.insert(name.to_owned(), known),
             None => self.words.remove(name),
         };
-        self.world.rehearse(name, spec)
+        self.world.dry_run(name, spec)
     }
 
     fn change(&mut self, name: &str, change: ServiceChange) -> Reply {
@@ -434,15 +434,15 @@ impl Script {
     }
 
     fn watch(&mut self, name: &str, time: &str) -> String {
-        let mut shown = String::new();
+        let mut output = String::new();
         let mut last = String::new();
-        self.world.advance(length(time), |world| {
+        self.world.advance(duration(time), |world| {
             let line = world.slots_line(name);
             if line != last {
-                let _ = writeln!(shown, "{:<5} {line}", clock(world.now));
+                let _ = writeln!(output, "{:<5} {line}", clock(world.now));
                 last = line;
             }
         });
-        shown
+        output
     }
 }

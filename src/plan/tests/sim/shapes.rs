@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use crate::specs::Words;
+use crate::specs::Settings;
 
 /// The initial settings of a service. Those that no event changes stay fixed.
 #[derive(Debug, Clone)]
@@ -56,7 +56,7 @@ pub(crate) struct JobShape {
 }
 
 impl JobShape {
-    fn put(&self, words: &mut Words) {
+    fn put(&self, words: &mut Settings) {
         let mut put = |key: &str, value: String| {
             words.insert(key.to_owned(), value);
         };
@@ -87,8 +87,8 @@ impl Shape {
         self.near = "";
     }
 
-    pub(crate) fn words(&self) -> Words {
-        let mut words = Words::new();
+    pub(crate) fn words(&self) -> Settings {
+        let mut words = Settings::new();
         let mut put = |key: &str, value: String| {
             words.insert(key.to_owned(), value);
         };

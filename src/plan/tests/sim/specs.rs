@@ -17,13 +17,13 @@ use swarmr_spec::service::{
 };
 use swarmr_spec::{FailureAction, Mode, Nanos, Schedule, ServiceSpec, UpdateOrder, parse};
 
-use crate::words::{length, list, number, resource};
+use crate::words::{duration, list, number, resource};
 use crate::workloads::add_workload;
 
 /// A service's settings so far, with the latest value of each key.
-pub(crate) type Words = BTreeMap<String, String>;
+pub(crate) type Settings = BTreeMap<String, String>;
 
-pub(crate) fn spec(name: &str, words: &Words) -> ServiceSpec {
+pub(crate) fn spec(name: &str, words: &Settings) -> ServiceSpec {
     let word = |key: &str| words.get(key).map(String::as_str);
     let mut spec = ServiceSpec {
         name: name.to_owned(),
@@ -42,7 +42,7 @@ pub(crate) fn spec(name: &str, words: &Words) -> ServiceSpec {
     };
     let template = &mut spec.task_template;
     template.container_spec.image = word("image").unwrap_or("app:1").to_owned();
-    template.container_spec.stop_grace_period = word("grace").map(length);
+    template.container_spec.stop_grace_period = word("grace").map(duration);
     template.force_update = word("force").map_or(0, number);
     template.restart_policy = restart_policy(words);
     template.placement = placement(words);
@@ -109,7 +109,7 @@ pub(crate) fn spec(name: &str, words: &Words) -> ServiceSpec {
     spec
 }
 
-fn resources(words: &Words) -> Option<ResourceRequirements> {
+fn resources(words: &Settings) -> Option<ResourceRequirements> {
     let reservations = Resources {
         nano_cpus: words.get("cpus").map_or(0, |it| units(it)) * 1_000_000_000,
         memory_bytes: words.get("memory").map_or(0, |it| units(it)) << 30,
@@ -141,7 +141,7 @@ fn volume(driver: &str) -> Mount {
 }
 
 /// Parses rules such as `near=app:db,topology:node.labels.zone,preferred`, separated by `;`.
-fn rules(words: &Words, key: &str) -> Vec<AffinityRule> {
+fn rules(words: &Settings, key: &str) -> Vec<AffinityRule> {
     let rules = words.get(key).into_iter().flat_map(|it| it.split(';'));
     rules
         .filter(|text| !text.is_empty())
@@ -150,7 +150,7 @@ fn rules(words: &Words, key: &str) -> Vec<AffinityRule> {
 }
 
 /// `cron` has `_` for spaces: `cron=*/5_*_*_*_*`.
-fn schedule(words: &Words) -> Option<Schedule> {
+fn schedule(words: &Settings) -> Option<Schedule> {
     let word = |key: &str| words.get(key).map(String::as_str);
     word("cron").map(|cron| Schedule {
         cron: cron.replace('_', " "),
@@ -160,7 +160,7 @@ fn schedule(words: &Words) -> Option<Schedule> {
             Some("replace") => Concurrency::Replace,
             _ => Concurrency::Forbid,
         },
-        missed_window: word("missed-window").map(length),
+        missed_window: word("missed-window").map(duration),
         history_runs: word("runs").map(number),
         suspended: word("suspended") == Some("yes"),
         ..Schedule::default()
@@ -169,7 +169,7 @@ fn schedule(words: &Words) -> Option<Schedule> {
 
 /// Uses the command-line syntax. In `autoscale-schedule`, `_` stands for a space and `;` separates
 /// schedules.
-fn autoscale(words: &Words) -> Option<Autoscale> {
+fn autoscale(words: &Settings) -> Option<Autoscale> {
     let text = words.get("autoscale")?;
     let mut autoscale = parse::autoscale(text, None).expect("settings")?;
     let schedules = words.get("autoscale-schedule").into_iter();
@@ -185,16 +185,16 @@ fn autoscale(words: &Words) -> Option<Autoscale> {
 /// autoscale=max=9,cpu=60% route=web.test=80 steps-by=requests max-error-rate=5% surge=25%
 /// unavailable=1 recreate=yes ordered=yes|parallel partition=2 min-available=2 max-unavailable=1
 /// tolerate=gpu priority=10 preempt=no containers=init:2,sidecar:1`.
-fn extension(words: &Words) -> Option<Extension> {
+fn extension(words: &Settings) -> Option<Extension> {
     let word = |key: &str| words.get(key).map(String::as_str);
     let update = RollingExtension {
-        progress_deadline: word("deadline").map(length),
+        progress_deadline: word("deadline").map(duration),
         steps: word("steps")
             .into_iter()
             .flat_map(|steps| steps.split(','))
             .map(|step| step.parse().expect("a step such as 10%"))
             .collect(),
-        step_delay: word("step-delay").map(length),
+        step_delay: word("step-delay").map(duration),
         steps_by: word("steps-by")
             .map(|unit| unit.parse().expect("tasks or requests"))
             .unwrap_or_default(),
@@ -205,13 +205,13 @@ fn extension(words: &Words) -> Option<Extension> {
         ..RollingExtension::default()
     };
     let rollback = RollingExtension {
-        progress_deadline: word("rollback-deadline").map(length),
+        progress_deadline: word("rollback-deadline").map(duration),
         ..RollingExtension::default()
     };
     let restart = RestartExtension {
-        max_delay: word("max-delay").map(length),
+        max_delay: word("max-delay").map(duration),
         backoff: word("backoff").map(|factor| factor.parse().expect("a factor such as 2")),
-        reset: word("reset").map(length),
+        reset: word("reset").map(duration),
         ..RestartExtension::default()
     };
     let all = |key: &str| words.get(key).into_iter().flat_map(|it| list(it));
@@ -263,7 +263,7 @@ fn extension(words: &Words) -> Option<Extension> {
     (extension != Extension::default()).then_some(extension)
 }
 
-fn amount(words: &Words, key: &str) -> Option<Amount> {
+fn amount(words: &Settings, key: &str) -> Option<Amount> {
     let text = words.get(key)?;
     Some(text.parse().expect("a number or a percentage"))
 }
@@ -286,7 +286,7 @@ fn container(text: &str) -> TaskContainer {
     }
 }
 
-fn restart_policy(words: &Words) -> Option<RestartPolicy> {
+fn restart_policy(words: &Settings) -> Option<RestartPolicy> {
     let word = |key: &str| words.get(key).map(String::as_str);
     let policy = RestartPolicy {
         condition: word("condition").map(|condition| match condition {
@@ -294,14 +294,14 @@ fn restart_policy(words: &Words) -> Option<RestartPolicy> {
             "on-failure" => RestartCondition::OnFailure,
             _ => RestartCondition::Any,
         }),
-        delay: word("restart-delay").map(length),
+        delay: word("restart-delay").map(duration),
         max_attempts: word("attempts").map(number),
-        window: word("window").map(length),
+        window: word("window").map(duration),
     };
     (policy != RestartPolicy::default()).then_some(policy)
 }
 
-fn placement(words: &Words) -> Option<Placement> {
+fn placement(words: &Settings) -> Option<Placement> {
     let list = |key: &str| {
         words
             .get(key)
@@ -332,7 +332,7 @@ fn placement(words: &Words) -> Option<Placement> {
     (placement != Placement::default()).then_some(placement)
 }
 
-fn ports(words: &Words) -> Option<EndpointSpec> {
+fn ports(words: &Settings) -> Option<EndpointSpec> {
     let port = |key: &str, publish_mode| {
         words.get(key).map(|port| PortConfig {
             target_port: 80,
@@ -348,7 +348,7 @@ fn ports(words: &Words) -> Option<EndpointSpec> {
     (!ports.is_empty()).then_some(EndpointSpec { mode: None, ports })
 }
 
-fn update_config(words: &Words, prefix: &str) -> Option<UpdateConfig> {
+fn update_config(words: &Settings, prefix: &str) -> Option<UpdateConfig> {
     let word = |key: &str| words.get(&format!("{prefix}{key}")).map(String::as_str);
     let keys = [
         "parallelism",
@@ -363,13 +363,13 @@ fn update_config(words: &Words, prefix: &str) -> Option<UpdateConfig> {
     }
     Some(UpdateConfig {
         parallelism: word("parallelism").map_or(1, number),
-        delay: word("delay").map_or(Nanos::ZERO, length),
+        delay: word("delay").map_or(Nanos::ZERO, duration),
         failure_action: word("on-failure").map(|action| match action {
             "rollback" => FailureAction::Rollback,
             "continue" => FailureAction::Continue,
             _ => FailureAction::Pause,
         }),
-        monitor: word("monitor").map(length),
+        monitor: word("monitor").map(duration),
         max_failure_ratio: word("ratio")
             .map_or(0.0, |ratio| ratio.parse().expect("a ratio such as 0.5")),
         order: word("order").map(|order| match order {

@@ -11,7 +11,7 @@ pub(crate) fn number(text: &str) -> u64 {
 }
 
 /// `5s`, `2m`, `1h`.
-pub(crate) fn length(text: &str) -> Nanos {
+pub(crate) fn duration(text: &str) -> Nanos {
     let (count, unit) = text.split_at(text.len() - 1);
     let count: i64 = count.parse().expect("a length such as 5s");
     Nanos::from_secs(match unit {
@@ -26,7 +26,7 @@ pub(crate) fn image(behaviour: &str, after: Option<&str>) -> Image {
     let seconds = after
         .and_then(|word| word.strip_prefix("after="))
         .map_or(0, |time| {
-            u64::try_from(length(time).0 / 1_000_000_000).unwrap_or(0)
+            u64::try_from(duration(time).0 / 1_000_000_000).unwrap_or(0)
         });
     match behaviour {
         "works" => Image::Works,
@@ -34,7 +34,7 @@ pub(crate) fn image(behaviour: &str, after: Option<&str>) -> Image {
         "fails" => Image::Fails,
         "hangs" => Image::Hangs,
         "stalls" => Image::Stalls,
-        "stays" => Image::Stays,
+        "stays" => Image::IgnoresStop,
         "crashes" => Image::Crashes(seconds),
         "exits" => Image::Exits(seconds),
         _ => panic!("no such behaviour: {behaviour}"),

@@ -4,20 +4,20 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::kubernetes::{JobLimits, Workload, WorkloadKind};
 use swarmr_state::{DocumentChange, DocumentContent, DocumentKey, DocumentWrite, Op, Reply};
 
-use crate::specs::Words;
-use crate::words::{length, list, number};
+use crate::specs::Settings;
+use crate::words::{duration, list, number};
 use crate::world::World;
 
 /// Makes a spec a workload's, from settings such as `kind=Deployment min-ready=5s on-delete=yes
 /// claims=data backoff-limit=2 active-deadline=1m`. The image represents the template.
-pub(crate) fn add_workload(spec: &mut ServiceSpec, words: &Words) {
+pub(crate) fn add_workload(spec: &mut ServiceSpec, words: &Settings) {
     let word = |key: &str| words.get(key).map(String::as_str);
     let Some(kind) = word("kind") else { return };
     let kind: WorkloadKind = serde_json::from_value(kind.into()).expect("a kind of workload");
     let image = &spec.task_template.container_spec.image;
     let limits = JobLimits {
         backoff_limit: word("backoff-limit").map_or(6, number),
-        deadline: word("active-deadline").map(length),
+        deadline: word("active-deadline").map(duration),
         indexed: false,
     };
     let workload = Workload {
@@ -30,7 +30,7 @@ pub(crate) fn add_workload(spec: &mut ServiceSpec, words: &Words) {
             .flat_map(list)
             .map(str::to_owned)
             .collect(),
-        min_ready: word("min-ready").map(length).unwrap_or_default(),
+        min_ready: word("min-ready").map(duration).unwrap_or_default(),
         update_on_delete: word("on-delete") == Some("yes"),
         job: (spec.mode.is_job() || limits.deadline.is_some()).then_some(limits),
         ..Workload::default()

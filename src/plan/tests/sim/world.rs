@@ -28,13 +28,13 @@ pub(crate) const START: Timestamp = Timestamp(1_700_000_000_000_000_000);
 const TICK: Nanos = Nanos::from_secs(1);
 /// Number of idle ticks after which time runs faster. It exceeds the duration of any container
 /// step.
-const QUIET: u32 = 120;
+const IDLE_TICKS: u32 = 120;
 /// Number of passes within which the leader must converge after any event.
 const PASSES: usize = 12;
 
 /// While the state is unchanged, the full reconciliation is skipped up to this many times in a row.
 /// A missed wake-up is therefore detected within that many passes.
-const RESTING: u32 = 8;
+const MAX_SKIPPED_FULL_PASSES: u32 = 8;
 
 /// Called with the state before a plan is applied, and the plan.
 pub(crate) type Observer = Box<dyn FnMut(&State, &Plan)>;
@@ -55,9 +55,9 @@ pub(crate) struct World {
     observer: Option<Observer>,
     next_id: u128,
     /// Nodes that are down, and since when this leader has known that.
-    silent: BTreeMap<NodeId, Timestamp>,
+    down_since: BTreeMap<NodeId, Timestamp>,
     /// The log index of the last full reconciliation, and how often it has been skipped since.
-    looked: (u64, u32),
+    last_full_pass: (u64, u32),
     /// The load on each service, by name.
     pub(crate) loads: BTreeMap<String, Load>,
 }
@@ -81,8 +81,8 @@ impl World {
             log: Vec::new(),
             observer: None,
             next_id: 1,
-            silent: BTreeMap::new(),
-            looked: (0, 0),
+            down_since: BTreeMap::new(),
+            last_full_pass: (0, 0),
             loads: BTreeMap::new(),
         };
         let pool: Subnet = "10.0.0.0/8".parse().expect("a subnet");
@@ -141,7 +141,7 @@ impl World {
         for _ in 0..PASSES {
             let plan = self.agenda.pass(&self.state, self.time());
             let changes = plan.changes.clone();
-            let rests = self.look_at_everything(&changes);
+            let rests = self.check_against_full_pass(&changes);
             self.last.push(plan.clone());
             if changes.is_empty() {
                 assert!(rests, "the work queue missed a pending reason");
@@ -150,27 +150,27 @@ impl World {
             if let Some(observer) = &mut self.observer {
                 observer(&self.state, &plan);
             }
-            self.lose(&changes);
+            self.check_lost_plan(&changes);
             self.propose(Op::Plan(changes));
         }
         panic!("the leader does not converge: {:#?}", self.last.last());
     }
 
     /// Checks that a plan that is lost before it is committed is computed again.
-    fn lose(&mut self, changes: &[Change]) {
+    fn check_lost_plan(&mut self, changes: &[Change]) {
         let again = self.agenda.clone().pass(&self.state, self.time()).changes;
         assert_eq!(decisions(changes), decisions(&again), "a plan is forgotten");
     }
 
     /// Checks that the incremental pass decides the same as a full one. Returns whether the full
     /// pass has no changes.
-    fn look_at_everything(&mut self, changes: &[Change]) -> bool {
-        let (index, left_out) = self.looked;
-        if changes.is_empty() && index == self.state.index() && left_out < RESTING {
-            self.looked.1 += 1;
+    fn check_against_full_pass(&mut self, changes: &[Change]) -> bool {
+        let (index, left_out) = self.last_full_pass;
+        if changes.is_empty() && index == self.state.index() && left_out < MAX_SKIPPED_FULL_PASSES {
+            self.last_full_pass.1 += 1;
             return true;
         }
-        self.looked = (self.state.index(), 0);
+        self.last_full_pass = (self.state.index(), 0);
         let whole = WorkQueue::new_leader()
             .pass(&self.state, self.time())
             .changes;
@@ -188,8 +188,8 @@ impl World {
 
     /// Advances time. Agents act every second, and the leader plans after every change and at its
     /// wake times. `seen` is called whenever the leader has converged.
-    pub(crate) fn advance(&mut self, length: Nanos, mut seen: impl FnMut(&Self)) {
-        let end = self.now + length;
+    pub(crate) fn advance(&mut self, duration: Nanos, mut seen: impl FnMut(&Self)) {
+        let end = self.now + duration;
         // The state's timestamps run ahead of the clock by the nanoseconds that order commands.
         let slack = Nanos::from_millis(1);
         self.plan();
@@ -198,7 +198,7 @@ impl World {
         loop {
             let passed = (self.now - START).0 / TICK.0;
             // After a long idle period, poll the agents less often.
-            let is_quiet = quiet > QUIET && self.loads.is_empty();
+            let is_quiet = quiet > IDLE_TICKS && self.loads.is_empty();
             let ticks = if is_quiet { 60 } else { 1 };
             let tick = START + Nanos((passed + ticks) * TICK.0);
             let wake = self
@@ -220,8 +220,8 @@ impl World {
                     self.propose(Op::Report(reports));
                 }
                 reported |= self.run_disks();
-                reported |= self.watch_silent_nodes();
-                reported |= is_due(self.now - START) && self.look_at_loads();
+                reported |= self.fence_down_nodes();
+                reported |= is_due(self.now - START) && self.run_autoscaler();
             }
             let index = self.state.index();
             self.plan();
@@ -236,15 +236,15 @@ impl World {
 
     /// Marks nodes as fenced once they have been down for long enough. Returns whether there were
     /// any.
-    fn watch_silent_nodes(&mut self) -> bool {
+    fn fence_down_nodes(&mut self) -> bool {
         let down =
             |node: &&Arc<Node>| (node.is_down() || node.is_unreachable()) && !node.status.fenced;
         let down = self.state.nodes().filter(down);
         let down: BTreeMap<_, _> = down.map(|node| (node.id, node.status.since)).collect();
-        self.silent.retain(|node, _| down.contains_key(node));
+        self.down_since.retain(|node, _| down.contains_key(node));
         let mut any = false;
         for (node, since) in down {
-            let known = *self.silent.entry(node).or_insert(self.now);
+            let known = *self.down_since.entry(node).or_insert(self.now);
             if self.now - known >= FENCED_AFTER {
                 self.propose(Op::NodeFenced { node, since });
                 any = true;
@@ -286,7 +286,7 @@ impl World {
         let snapshot = self.state.to_snapshot().expect("a snapshot");
         self.state = State::from_snapshot(&snapshot).expect("the same state");
         self.agenda = WorkQueue::new_leader();
-        self.silent.clear();
+        self.down_since.clear();
     }
 
     pub(crate) fn create_service(&mut self, spec: ServiceSpec) -> Reply {
@@ -323,7 +323,7 @@ impl World {
     }
 
     /// Returns the newest task of a slot that is no longer desired but has not ended.
-    pub(crate) fn task_given_up(&self, name: &str) -> Option<TaskId> {
+    pub(crate) fn stopping_task(&self, name: &str) -> Option<TaskId> {
         let (service, slot) = name.rsplit_once('.')?;
         let service = self.state.find_service(service).ok()?;
         self.state

@@ -86,14 +86,14 @@ pub(super) struct ActionText {
 impl ActionText {
     /// Splits `text`, which is the text of a `what` with the given `syntax`.
     pub(super) fn parse(what: &'static str, syntax: &str, text: &str) -> Result<Self, ParseError> {
-        let wrong = |allowed: &str| ParseError::new(what, text, allowed);
+        let invalid = |allowed: &str| ParseError::new(what, text, allowed);
         let (options, command) = text.split_at(command_start(text).unwrap_or(text.len()));
         let mut parts = Self {
             options: Vec::new(),
             headers: Labels::new(),
             command: match command.split_once('=') {
                 Some((_, rest)) if rest.trim().is_empty() => {
-                    return Err(wrong("a command after ="));
+                    return Err(invalid("a command after ="));
                 }
                 Some(("cmd", line)) => [SHELL[0], SHELL[1], line].map(str::to_owned).into(),
                 Some((_, line)) => parse::words(line)?,
@@ -106,18 +106,18 @@ impl ActionText {
         let mut seen = BTreeSet::new();
         for field in parse::fields(options.strip_suffix(',').unwrap_or(options))? {
             let (name, Some(value)) = parse::option(&field) else {
-                return Err(wrong(syntax));
+                return Err(invalid(syntax));
             };
             if name == "header" {
                 let header = value.split_once(':');
-                let (name, value) = header.ok_or_else(|| wrong("header=NAME:VALUE"))?;
+                let (name, value) = header.ok_or_else(|| invalid("header=NAME:VALUE"))?;
                 parts
                     .headers
                     .insert(name.trim().to_owned(), value.trim().to_owned());
             } else if seen.insert(name.to_owned()) || name == "env" {
                 parts.options.push((name.to_owned(), value.to_owned()));
             } else {
-                return Err(wrong(&format!("the option {name} at most once")));
+                return Err(invalid(&format!("the option {name} at most once")));
             }
         }
         Ok(parts)

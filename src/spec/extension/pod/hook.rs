@@ -59,7 +59,7 @@ impl FromStr for Hook {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let wrong = |allowed| ParseError::new("hook", text, allowed);
+        let invalid = |allowed| ParseError::new("hook", text, allowed);
         let parts = ActionText::parse("hook", SYNTAX, text)?;
         let mut hook = Self {
             command: parts.command,
@@ -74,16 +74,16 @@ impl FromStr for Hook {
                 "user" => hook.user = value,
                 "dir" => hook.dir = value,
                 "env" => hook.env.push(value),
-                _ => return Err(wrong(SYNTAX)),
+                _ => return Err(invalid(SYNTAX)),
             }
         }
         if hook.action_count() != 1 || hook.has_unused_settings() {
-            return Err(wrong(SYNTAX));
+            return Err(invalid(SYNTAX));
         }
         match &mut hook.http {
             Some(http) => http.headers = parts.headers,
             None if parts.headers.is_empty() => {}
-            None => return Err(wrong("header only with http or https")),
+            None => return Err(invalid("header only with http or https")),
         }
         Ok(hook)
     }

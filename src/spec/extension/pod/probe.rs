@@ -89,7 +89,7 @@ impl FromStr for Probe {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let wrong = |allowed| ParseError::new("probe", text, allowed);
+        let invalid = |allowed| ParseError::new("probe", text, allowed);
         let parts = ActionText::parse("probe", SYNTAX, text)?;
         let mut probe = Self {
             command: parts.command,
@@ -109,21 +109,21 @@ impl FromStr for Probe {
                 "timeout" => probe.timeout = Some(parse::duration(value)?),
                 "failures" => probe.failure_threshold = Some(threshold(value)?),
                 "successes" => probe.success_threshold = Some(threshold(value)?),
-                _ => return Err(wrong(SYNTAX)),
+                _ => return Err(invalid(SYNTAX)),
             }
         }
         if probe.action_count() != 1 {
-            return Err(wrong(SYNTAX));
+            return Err(invalid(SYNTAX));
         }
         if let Some(service) = service {
             let grpc = probe.grpc.as_mut();
-            let grpc = grpc.ok_or_else(|| wrong("service only with grpc"))?;
+            let grpc = grpc.ok_or_else(|| invalid("service only with grpc"))?;
             grpc.service.clone_from(service);
         }
         match &mut probe.http {
             Some(http) => http.headers = parts.headers,
             None if parts.headers.is_empty() => {}
-            None => return Err(wrong("header only with http or https")),
+            None => return Err(invalid("header only with http or https")),
         }
         Ok(probe)
     }

@@ -154,7 +154,7 @@ pub struct EnvSource {
 impl EnvSource {
     /// Parses `VARIABLE=NAME[,key=KEY][,optional]`, where `NAME` is an object of the given kind.
     pub fn parse(kind: FileKind, text: &str) -> Result<Self, ParseError> {
-        let wrong = || {
+        let invalid = || {
             let object = kind.word().to_uppercase();
             let allowed =
                 format!("VARIABLE={object}[,key=KEY][,optional], such as DB_URL=db,key=url");
@@ -164,7 +164,7 @@ impl EnvSource {
         let first = fields.next().unwrap_or_default();
         let (variable, name) = first.split_once('=').unwrap_or_default();
         if variable.is_empty() || name.is_empty() {
-            return Err(wrong());
+            return Err(invalid());
         }
         let mut from = ValueRef {
             kind,
@@ -177,7 +177,7 @@ impl EnvSource {
                     from.key = key.to_owned()
                 }
                 ("optional", value) => from.optional = parse::switch(value)?,
-                _ => return Err(wrong()),
+                _ => return Err(invalid()),
             }
         }
         Ok(Self {

@@ -148,12 +148,12 @@ impl FromStr for ScratchMount {
     fn from_str(text: &str) -> Result<Self, ParseError> {
         const SYNTAX: &str = "NAME:TARGET[,ro][,memory][,size=SIZE][,subpath=PATH] with an absolute \
                               target, such as cache:/var/cache";
-        let wrong = |allowed| ParseError::new("scratch volume", text, allowed);
+        let invalid = |allowed| ParseError::new("scratch volume", text, allowed);
         let mut fields = parse::fields(text)?.into_iter();
         let first = fields.next().unwrap_or_default();
         let (name, target) = first.split_once(':').unwrap_or_default();
         if name.is_empty() || !target.starts_with('/') || target.ends_with(":ro") {
-            return Err(wrong(SYNTAX));
+            return Err(invalid(SYNTAX));
         }
         let mut mount = Self {
             name: name.to_owned(),
@@ -166,11 +166,11 @@ impl FromStr for ScratchMount {
                 ("memory", value) => mount.memory = parse::switch(value)?,
                 ("size", Some(size)) => mount.size_bytes = Some(parse::bytes(size)?.unsigned_abs()),
                 ("subpath", Some(path)) => mount.sub_path = path.to_owned(),
-                _ => return Err(wrong(SYNTAX)),
+                _ => return Err(invalid(SYNTAX)),
             }
         }
         if mount.size_bytes.is_some() && !mount.memory {
-            return Err(wrong("size only together with memory"));
+            return Err(invalid("size only together with memory"));
         }
         Ok(mount)
     }
@@ -229,7 +229,7 @@ impl FromStr for ConfigDirectory {
     fn from_str(text: &str) -> Result<Self, ParseError> {
         const SYNTAX: &str = "an absolute TARGET, then config=NAME[:PATH] or secret=NAME[:PATH] for each \
             file, and optionally key=KEY, mode=MODE and optional, such as /etc/app,config=app:app.conf";
-        let wrong = |allowed| ParseError::new("config directory", text, allowed);
+        let invalid = |allowed| ParseError::new("config directory", text, allowed);
         let mut fields = parse::fields(text)?.into_iter();
         let target = fields.next().unwrap_or_default();
         let mut files = Vec::<VolumeFile>::new();
@@ -251,20 +251,21 @@ impl FromStr for ConfigDirectory {
                 }
                 ("key", Some(key)) => {
                     let file = files.last_mut().filter(|file| file.from.key.is_empty());
-                    let file = file.ok_or_else(|| wrong("each key after its config or secret"))?;
+                    let file =
+                        file.ok_or_else(|| invalid("each key after its config or secret"))?;
                     file.from.key = key.to_owned();
                 }
                 ("mode", Some(octal)) => {
                     let bits = u32::from_str_radix(octal, 8).ok().filter(|it| *it <= 0o777);
-                    mode = Some(bits.ok_or_else(|| wrong("an octal mode up to 0777"))?);
+                    mode = Some(bits.ok_or_else(|| invalid("an octal mode up to 0777"))?);
                 }
                 ("optional", value) => optional = parse::switch(value)?,
-                _ => return Err(wrong(SYNTAX)),
+                _ => return Err(invalid(SYNTAX)),
             }
         }
         let has_unnamed = files.iter().any(|file| file.from.name.is_empty());
         if !target.starts_with('/') || files.is_empty() || has_unnamed {
-            return Err(wrong(SYNTAX));
+            return Err(invalid(SYNTAX));
         }
         for file in &mut files {
             file.mode = mode;

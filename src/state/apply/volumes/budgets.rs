@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use swarmr_spec::{ServiceId, TaskId};
 
-use super::refused;
+use super::volume_error;
 use crate::State;
 use crate::objects::rejected::Rejected;
 use crate::objects::task::Slot;
@@ -42,7 +42,7 @@ impl State {
                      the move would leave {left}. Try again when more are ready, or lower the budget",
                     service.name()
                 );
-                return Err(refused(name, problem));
+                return Err(volume_error(name, problem));
             }
         }
         Ok(())

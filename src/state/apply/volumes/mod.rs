@@ -52,7 +52,7 @@ impl State {
             }
             VolumeAction::CancelMove => {
                 let moving = self.volume_move(name).map(|moving| moving.id);
-                let id = moving.ok_or_else(|| refused(name, "it is not being moved"))?;
+                let id = moving.ok_or_else(|| volume_error(name, "it is not being moved"))?;
                 self.abandon_move(index, at, id, "the move was cancelled");
                 Ok(Reply::Written { version: index })
             }
@@ -62,11 +62,11 @@ impl State {
     fn check_removal(&self, name: &str, only: Option<NodeId>) -> Result<(), Rejected> {
         self.check_not_moving(name)?;
         self.check_unused(name, only)?;
-        let is_meant = |node: NodeId| only.is_none_or(|only| only == node);
+        let is_selected = |node: NodeId| only.is_none_or(|only| only == node);
         let bound = self.volume_node(name);
-        if !self.volume_copies(name).any(is_meant) {
-            return Err(match bound.filter(|node| is_meant(*node)) {
-                Some(_) => refused(
+        if !self.volume_copies(name).any(is_selected) {
+            return Err(match bound.filter(|node| is_selected(*node)) {
+                Some(_) => volume_error(
                     name,
                     format!(
                         "no node has its data; `swarmr volume release {name}` removes its binding"
@@ -104,7 +104,7 @@ impl State {
             "it is in use by service {}; remove the service first{alternative}",
             service.name()
         );
-        Err(refused(name, problem))
+        Err(volume_error(name, problem))
     }
 
     fn bind_by_user(&mut self, index: u64, at: Timestamp, name: &str, node: NodeId) -> Applied {
@@ -120,7 +120,7 @@ impl State {
                     "the copy on node {hostname} is incomplete, because a move did not finish. Run \
                      `swarmr volume move {name} {hostname}` to complete it"
                 );
-                return Err(refused(name, problem));
+                return Err(volume_error(name, problem));
             }
         }
         let previous = self.volume_node(name).filter(|previous| *previous != node);
@@ -148,7 +148,7 @@ impl State {
         let (used, lost): (Vec<NodeId>, Vec<NodeId>) = nodes.into_iter().partition(is_in_use);
         if let Some(node) = used.first().filter(|_| lost.is_empty()) {
             let hostname = self.volume_host(name, *node);
-            return Err(refused(
+            return Err(volume_error(
                 name,
                 format!(
                     "a task uses it on node {hostname}, so its data is not lost. Use `swarmr volume move`, \
@@ -252,14 +252,14 @@ impl State {
             // must not stop tasks.
             let keeps_copy = used.writable || (is_upgrade && service.spec.is_global());
             let is_current = task.is_wanted() || service.stopped;
-            let elsewhere = task
+            let other_node = task
                 .node
                 .filter(|it| *it != node && !self.is_outdated_copy(name, *it));
             if used.is_local()
                 && keeps_copy
                 && is_current
                 && task.running_since.is_some()
-                && elsewhere.is_some()
+                && other_node.is_some()
             {
                 // No node is recorded yet. If the service has only one copy, its own task binds
                 // that copy later.
@@ -293,8 +293,8 @@ impl State {
     pub(super) fn track_node_volumes(&mut self, index: u64, id: NodeId, before: Option<&Node>) {
         let at = self.clock;
         let after = self.node(id).cloned();
-        let old = listed(before);
-        let new = listed(after.as_deref());
+        let old = reported_volumes(before);
+        let new = reported_volumes(after.as_deref());
         if old != new {
             self.index_copies(id, old, new);
         }
@@ -374,7 +374,7 @@ impl State {
     pub(crate) fn rebuild_volume_index(&mut self) {
         self.volume_copies = OrdMap::new();
         for node in self.nodes.clone().values() {
-            self.index_copies(node.id, &[], listed(Some(node)));
+            self.index_copies(node.id, &[], reported_volumes(Some(node)));
         }
     }
 
@@ -487,7 +487,7 @@ impl State {
     }
 }
 
-fn listed(node: Option<&Node>) -> &[NodeVolume] {
+fn reported_volumes(node: Option<&Node>) -> &[NodeVolume] {
     let volumes = node.and_then(|node| node.description.volumes.as_deref());
     volumes.unwrap_or_default()
 }
@@ -507,7 +507,7 @@ fn progress_of(task: &Task) -> BindProgress {
     }
 }
 
-fn refused(name: &str, problem: impl Into<String>) -> Rejected {
+fn volume_error(name: &str, problem: impl Into<String>) -> Rejected {
     Rejected::Volume {
         name: name.to_owned(),
         problem: problem.into(),

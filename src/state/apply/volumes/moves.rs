@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use swarmr_spec::{Availability, Nanos, NodeId, Timestamp};
 
-use super::refused;
+use super::volume_error;
 use crate::State;
 use crate::apply::{Applied, not_found};
 use crate::command::Reply;
@@ -53,7 +53,7 @@ impl State {
             (volumes, self.usage(*node).active)
         };
         if eligible.is_empty() {
-            let no_node = || refused(name, "no other node is ready and active");
+            let no_node = || volume_error(name, "no other node is ready and active");
             return Err(first_refusal.unwrap_or_else(no_node));
         }
         eligible.sort_by_cached_key(load);
@@ -79,7 +79,7 @@ impl State {
         if self.volume_moves.len() >= MOVES_MAX {
             let problem =
                 format!("{MOVES_MAX} moves are in progress; try again when one has finished");
-            return Err(refused(name, problem));
+            return Err(volume_error(name, problem));
         }
         let group = self.move_group(name, from);
         self.check_move_target(name, &group, target)?;
@@ -114,7 +114,7 @@ impl State {
         match (self.volume_node(name), self.volume_holders(name).as_slice()) {
             (Some(node), _) | (None, &[node]) => Ok(node),
             (None, []) => Err(not_found(Kind::Volume, &name)),
-            (None, _) => Err(refused(
+            (None, _) => Err(volume_error(
                 name,
                 format!(
                     "several nodes have a volume of this name, and none is bound. Select one with \
@@ -173,7 +173,7 @@ impl State {
             ),
             Some(_) => return Ok(()),
         };
-        Err(refused(name, problem))
+        Err(volume_error(name, problem))
     }
 
     fn check_move_target(
@@ -186,13 +186,13 @@ impl State {
         if !target.takes_tasks() {
             let problem =
                 format!("node {hostname} takes no tasks; choose a node that is ready and active");
-            return Err(refused(name, problem));
+            return Err(volume_error(name, problem));
         }
         if target.description.level() < ClusterVersion::THIRD {
             let problem = format!(
                 "the swarmr on node {hostname} is too old to receive it; upgrade that node"
             );
-            return Err(refused(name, problem));
+            return Err(volume_error(name, problem));
         }
         for member in group {
             self.check_users_fit(member, target)?;
@@ -212,21 +212,21 @@ impl State {
                      `swarmr volume bind {member} {hostname}`, set it aside with `swarmr volume move --force \
                      {member} {hostname}`, or choose another node"
                 );
-                return Err(refused(member, problem));
+                return Err(volume_error(member, problem));
             }
             if has_own || self.is_volume_mounted_on(member, target.id) {
                 let problem = format!(
                     "node {hostname} has other data under this name. Remove it first with \
                      `swarmr volume rm --node {hostname} {member}`"
                 );
-                return Err(refused(member, problem));
+                return Err(volume_error(member, problem));
             }
         }
         if !self.has_capacity(group, target) {
             let problem = format!(
                 "node {hostname} lacks the CPUs, memory or host ports that the volume's tasks reserve"
             );
-            return Err(refused(name, problem));
+            return Err(volume_error(name, problem));
         }
         Ok(())
     }
@@ -262,7 +262,7 @@ impl State {
         let problem = format!(
             "it is being moved to node {target}. Wait, or run `swarmr volume move --cancel {name}`"
         );
-        Err(refused(name, problem))
+        Err(volume_error(name, problem))
     }
 
     pub(in crate::apply) fn report_transfer(

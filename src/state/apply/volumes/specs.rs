@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use swarmr_spec::taint::TaintEffect;
 use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
 
-use super::refused;
+use super::volume_error;
 use crate::State;
 use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
@@ -83,7 +83,7 @@ impl State {
         let Some((node, constraint)) = excluded.first() else {
             return Ok(());
         };
-        Err(refused(
+        Err(volume_error(
             name,
             format!(
                 "its data is on node {}, which the constraint {constraint} of service {} excludes. Run \
@@ -96,7 +96,7 @@ impl State {
     fn split(&self, spec: &ServiceSpec, one: (&str, NodeId), other: (&str, NodeId)) -> Rejected {
         let here = self.volume_host(one.0, one.1);
         let there = self.volume_host(other.0, other.1);
-        refused(
+        volume_error(
             one.0,
             format!(
                 "its data is on node {here}, but service {} also mounts volume {} of node {there}. Run \
@@ -113,7 +113,7 @@ impl State {
         for spec in self.followers(name) {
             let service = &spec.name;
             if let Some(constraint) = node.unmet_constraint(spec) {
-                return Err(refused(
+                return Err(volume_error(
                     name,
                     format!(
                         "service {service} mounts it, and its constraint {constraint} excludes node {hostname}. \
@@ -131,13 +131,13 @@ impl State {
                     "service {service} mounts it, and does not tolerate the taint {taint} of node \
                      {hostname}. Add a toleration, or choose another node"
                 );
-                return Err(refused(name, problem));
+                return Err(volume_error(name, problem));
             }
             if !node.runs_platform_of(spec) {
                 let problem = format!(
                     "service {service} mounts it, and its image does not support the platform of node {hostname}"
                 );
-                return Err(refused(name, problem));
+                return Err(volume_error(name, problem));
             }
         }
         Ok(())

@@ -16,7 +16,7 @@ use crate::objects::revision::{Revision, RevisionCause};
 use crate::objects::scaling::Scaling;
 
 /// An index into `Stored::table`.
-type Place = usize;
+type SpecIndex = usize;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Stored {
@@ -26,15 +26,15 @@ pub(super) struct Stored {
     #[serde(default)]
     table: Vec<Arc<ServiceSpec>>,
     #[serde(default)]
-    current: Place,
+    current: SpecIndex,
     spec_version: u64,
     /// 0 in snapshots written by older releases.
     #[serde(default)]
     spec_written: u64,
     #[serde(default)]
-    before: Option<(Place, u64)>,
+    before: Option<(SpecIndex, u64)>,
     #[serde(default)]
-    by_version: BTreeMap<u64, Place>,
+    by_version: BTreeMap<u64, SpecIndex>,
     #[serde(default)]
     history: Vec<StoredRevision>,
     endpoint: Endpoint,
@@ -70,7 +70,7 @@ struct StoredRevision {
     number: u64,
     at: Timestamp,
     cause: RevisionCause,
-    spec: Place,
+    spec: SpecIndex,
     spec_version: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     was_healthy: bool,
@@ -131,27 +131,27 @@ impl TryFrom<Stored> for Service {
     type Error = String;
 
     fn try_from(stored: Stored) -> Result<Self, String> {
-        let at = |place: Place| {
+        let at = |index: SpecIndex| {
             stored
                 .table
-                .get(place)
+                .get(index)
                 .cloned()
-                .ok_or_else(|| format!("a service refers to spec {place}, which is missing"))
+                .ok_or_else(|| format!("a service refers to spec {index}, which is missing"))
         };
         let spec = match stored.spec {
             Some(spec) => spec,
             None => at(stored.current)?,
         };
         let previous = match stored.before {
-            Some((place, spec_version)) => Some(Previous {
-                spec: at(place)?,
+            Some((index, spec_version)) => Some(Previous {
+                spec: at(index)?,
                 spec_version,
             }),
             None => stored.previous,
         };
         let mut specs = stored.specs;
-        for (version, place) in stored.by_version {
-            specs.insert(version, at(place)?);
+        for (version, index) in stored.by_version {
+            specs.insert(version, at(index)?);
         }
         let revisions = stored
             .history
@@ -194,7 +194,7 @@ impl TryFrom<Stored> for Service {
     }
 }
 
-fn place(table: &mut Vec<Arc<ServiceSpec>>, spec: &Arc<ServiceSpec>) -> Place {
+fn place(table: &mut Vec<Arc<ServiceSpec>>, spec: &Arc<ServiceSpec>) -> SpecIndex {
     let known = table
         .iter()
         .position(|known| Arc::ptr_eq(known, spec) || known == spec);

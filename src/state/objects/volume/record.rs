@@ -262,14 +262,14 @@ mod tests {
     use super::CopyRecord::{Current, Moved, Partial, Released, Sending};
     use super::*;
 
-    const HERE: NodeId = NodeId::from_bits(1);
-    const THERE: NodeId = NodeId::from_bits(2);
+    const NODE_A: NodeId = NodeId::from_bits(1);
+    const NODE_B: NodeId = NodeId::from_bits(2);
     const SENDING: CopyRecord = Sending {
         move_id: 20,
         recovery: None,
     };
 
-    /// Returns a volume that was bound to `node` at index 10, as `HERE` is assigned it.
+    /// Returns a volume that was bound to `node` at index 10, as `NODE_A` is assigned it.
     fn bound_to(node: NodeId, cause: BindCause, recovery: Option<u64>) -> AssignedVolume {
         AssignedVolume {
             name: "rows".to_owned(),
@@ -282,7 +282,7 @@ mod tests {
                 recovery,
                 identity: None,
             }),
-            is_outdated: node != HERE,
+            is_outdated: node != NODE_A,
             stopping_move: None,
             completed_move: None,
             owner: None,
@@ -299,52 +299,52 @@ mod tests {
                 since: Timestamp(0),
             })
         };
-        let mut volume = bound_to(HERE, BindCause::Task, None);
-        assert!(!volume.is_recreated(HERE, None), "it is adopted");
+        let mut volume = bound_to(NODE_A, BindCause::Task, None);
+        assert!(!volume.is_recreated(NODE_A, None), "it is adopted");
         volume.binding.as_mut().unwrap().identity = Some(7);
-        assert!(!volume.is_recreated(HERE, record(7)));
-        assert!(volume.is_recreated(HERE, record(8)));
-        assert!(volume.is_recreated(HERE, None));
-        assert!(!volume.is_recreated(THERE, None));
+        assert!(!volume.is_recreated(NODE_A, record(7)));
+        assert!(volume.is_recreated(NODE_A, record(8)));
+        assert!(volume.is_recreated(NODE_A, None));
+        assert!(!volume.is_recreated(NODE_B, None));
     }
 
     #[test]
     fn a_binding_makes_any_complete_copy_current() {
-        let volume = bound_to(HERE, BindCause::User, None);
+        let volume = bound_to(NODE_A, BindCause::User, None);
         for record in [None, Some(SENDING), Some(Moved), Some(Released)] {
-            let next = volume.next_record(HERE, record);
+            let next = volume.next_record(NODE_A, record);
             assert_eq!(next, Some(Current { bound_at: 10 }), "{record:?}");
         }
-        assert_eq!(volume.next_record(HERE, Some(Partial)), Some(Partial));
-        let moved_here = bound_to(HERE, BindCause::Move, None);
-        let next = moved_here.next_record(HERE, Some(Partial));
+        assert_eq!(volume.next_record(NODE_A, Some(Partial)), Some(Partial));
+        let moved_here = bound_to(NODE_A, BindCause::Move, None);
+        let next = moved_here.next_record(NODE_A, Some(Partial));
         assert_eq!(next, Some(Current { bound_at: 10 }));
     }
 
     #[test]
     fn a_restored_binding_revives_no_old_copy() {
-        let volume = bound_to(HERE, BindCause::Move, Some(7));
+        let volume = bound_to(NODE_A, BindCause::Move, Some(7));
         for record in [SENDING, Moved, Released, Partial, Current { bound_at: 30 }] {
-            assert_eq!(volume.next_record(HERE, Some(record)), Some(record));
+            assert_eq!(volume.next_record(NODE_A, Some(record)), Some(record));
         }
     }
 
     #[test]
     fn a_move_that_is_cancelled_after_a_restore_returns_to_its_source() {
-        let idle = bound_to(HERE, BindCause::Task, Some(7));
+        let idle = bound_to(NODE_A, BindCause::Task, Some(7));
         let stopping = AssignedVolume {
             stopping_move: Some(20),
             ..idle.clone()
         };
-        let record = stopping.next_record(HERE, Some(Current { bound_at: 10 }));
+        let record = stopping.next_record(NODE_A, Some(Current { bound_at: 10 }));
         assert!(matches!(record, Some(Sending { move_id: 20, .. })));
-        let record = idle.next_record(HERE, record);
+        let record = idle.next_record(NODE_A, record);
         assert_eq!(record, Some(Current { bound_at: 10 }));
     }
 
     #[test]
     fn only_the_source_of_a_finished_move_becomes_disposable() {
-        let mut volume = bound_to(THERE, BindCause::Move, None);
+        let mut volume = bound_to(NODE_B, BindCause::Move, None);
         for (completed_move, record, expected) in [
             (Some(20), Some(SENDING), Moved),
             (Some(5), Some(SENDING), Released),
@@ -353,17 +353,17 @@ mod tests {
             (Some(20), None, Released),
         ] {
             volume.completed_move = completed_move;
-            let next = volume.next_record(HERE, record);
+            let next = volume.next_record(NODE_A, record);
             assert_eq!(next, Some(expected), "{completed_move:?}, {record:?}");
         }
     }
 
     #[test]
     fn a_restored_state_does_not_outdate_a_newer_copy() {
-        let volume = bound_to(THERE, BindCause::Task, Some(7));
+        let volume = bound_to(NODE_B, BindCause::Task, Some(7));
         let newer = Some(Current { bound_at: 30 });
-        assert_eq!(volume.next_record(HERE, newer), newer);
+        assert_eq!(volume.next_record(NODE_A, newer), newer);
         let older = Some(Current { bound_at: 3 });
-        assert_eq!(volume.next_record(HERE, older), Some(Released));
+        assert_eq!(volume.next_record(NODE_A, older), Some(Released));
     }
 }

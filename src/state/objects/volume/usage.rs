@@ -103,8 +103,8 @@ impl State {
                 Mode::ReplicatedJob(job) => 0..job.total_completions().min(SLOTS_MAX),
                 _ => 1..spec.replicas().unwrap_or(0).clamp(1, SLOTS_MAX) + 1,
             };
-            let wanted = self.tasks_of(service).filter(|task| task.is_wanted());
-            let numbers = numbers.chain(wanted.filter_map(|task| task.slot.number()));
+            let desired = self.tasks_of(service).filter(|task| task.is_wanted());
+            let numbers = numbers.chain(desired.filter_map(|task| task.slot.number()));
             numbers.map(Slot::Replica).collect()
         } else if spec.has_named_volumes() {
             [Slot::Replica(1)].into()

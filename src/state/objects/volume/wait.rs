@@ -91,12 +91,12 @@ impl VolumeWait {
         let Self {
             volume, hostname, ..
         } = self;
-        let place = format!("volume {volume} is on node {hostname}");
+        let location = format!("volume {volume} is on node {hostname}");
         match &self.problem {
-            VolumeProblem::Down => format!("{place}, which is down"),
-            VolumeProblem::Drained => format!("{place}, which is drained"),
-            VolumeProblem::Paused => format!("{place}, which is paused"),
-            VolumeProblem::Removed => format!("{place}, which is no longer in the cluster"),
+            VolumeProblem::Down => format!("{location}, which is down"),
+            VolumeProblem::Drained => format!("{location}, which is drained"),
+            VolumeProblem::Paused => format!("{location}, which is paused"),
+            VolumeProblem::Removed => format!("{location}, which is no longer in the cluster"),
             VolumeProblem::Missing => {
                 format!("volume {volume} has disappeared from node {hostname}")
             }
@@ -104,7 +104,7 @@ impl VolumeWait {
                 format!("volume {volume} is moving from node {hostname} to {to}")
             }
             VolumeProblem::Conflict { volume, hostname } => {
-                format!("{place}, but volume {volume} is on node {hostname}")
+                format!("{location}, but volume {volume} is on node {hostname}")
             }
             VolumeProblem::Outdated => {
                 format!(
@@ -115,12 +115,14 @@ impl VolumeWait {
                 "volume {volume} has disappeared from node {hostname}, and another volume has taken its name"
             ),
             VolumeProblem::Diverged { hostname } => {
-                format!("{place}, but the copy on node {hostname} was used later")
+                format!("{location}, but the copy on node {hostname} was used later")
             }
             VolumeProblem::Unreported => format!(
                 "volume {volume} may be on another node, such as {hostname}, because the cluster was just restored"
             ),
-            VolumeProblem::Rejected(why) => format!("{place}, which cannot run the task ({why})"),
+            VolumeProblem::Rejected(why) => {
+                format!("{location}, which cannot run the task ({why})")
+            }
         }
     }
 

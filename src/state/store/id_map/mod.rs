@@ -193,14 +193,15 @@ impl<K: Key, V: Clone> IdMap<K, V> {
     /// Returns whether the children of a branch would fill at most half a leaf. The margin keeps a
     /// leaf from being split and joined in turn.
     fn are_sparse(children: &[Self]) -> bool {
-        let room = children
-            .iter()
-            .try_fold(Self::LEAF_SIZE / 2, |room, child| match child {
-                Self::Empty => Some(room),
-                Self::Leaf(entries) => room.checked_sub(entries.len()),
-                Self::Branch(_) => None,
-            });
-        room.is_some()
+        let remaining =
+            children
+                .iter()
+                .try_fold(Self::LEAF_SIZE / 2, |remaining, child| match child {
+                    Self::Empty => Some(remaining),
+                    Self::Leaf(entries) => remaining.checked_sub(entries.len()),
+                    Self::Branch(_) => None,
+                });
+        remaining.is_some()
     }
 }
 

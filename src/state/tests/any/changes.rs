@@ -1,7 +1,7 @@
 //! Generates arbitrary planner changes, valid or not.
 
 use super::super::*;
-use super::{few, pick, version};
+use super::{pick, small_id, version};
 use crate::command::{Change, ServiceAction};
 use crate::objects::service::{Hold, Rollout, RolloutState};
 use crate::objects::task::{TaskState, Waiting};
@@ -35,31 +35,31 @@ fn desired(die: u8) -> DesiredState {
 }
 
 pub(super) fn some_id(die: u8) -> TaskId {
-    task_of(few(die, 4), few(die / 4, 6))
+    task_of(small_id(die, 4), small_id(die / 4, 6))
 }
 
 fn some_task(state: &State, dice: [u8; 6]) -> NewTask {
     let [id, of, slot, version, want, gate] = dice;
-    let mut new = new_task(state, 1, few(of, 4), u64::from(slot % 3));
+    let mut new = new_task(state, 1, small_id(of, 4), u64::from(slot % 3));
     // Sometimes use an ID that may belong to another service.
     new.id = if of % 8 == 0 {
         some_id(id)
     } else {
-        task_of(few(of, 4), few(id, 6))
+        task_of(small_id(of, 4), small_id(id, 6))
     };
     if version % 8 == 0 {
         new.spec_version = u64::from(version);
     }
     new.desired = desired(want);
     new.gate.after = (gate % 2 == 0).then(|| some_id(gate));
-    new.node = (gate % 3 == 1).then(|| node(few(gate, 5)));
+    new.node = (gate % 3 == 1).then(|| node(small_id(gate, 5)));
     new
 }
 
 pub(super) fn some_change(state: &State, kind: u8, dice: [u8; 6]) -> Change {
     let [a, b, c, ..] = dice;
     let one = some_id(a);
-    let of = service(few(a, 4));
+    let of = service(small_id(a, 4));
     let current = state.service(of).map(|service| service.spec_version);
     match kind % 10 {
         0 | 1 => Change::CreateTask(some_task(state, dice)),
@@ -70,7 +70,7 @@ pub(super) fn some_change(state: &State, kind: u8, dice: [u8; 6]) -> Change {
         },
         3 | 4 => Change::Assign {
             task: one,
-            node: node(few(b, 5)),
+            node: node(small_id(b, 5)),
         },
         5 => Change::SetDesired {
             task: one,
@@ -109,7 +109,7 @@ pub(super) fn some_change(state: &State, kind: u8, dice: [u8; 6]) -> Change {
     }
 }
 
-pub(super) fn some_steer(state: &State, dice: [u8; 6]) -> ServiceAction {
+pub(super) fn some_service_action(state: &State, dice: [u8; 6]) -> ServiceAction {
     let [a, b, ..] = dice;
     match a % 7 {
         0 => ServiceAction::Promote {

@@ -11,7 +11,7 @@ use super::super::kubernetes::{change, write};
 use super::super::*;
 use super::operations::{some_op, some_secret_op};
 use super::routing::some_routes;
-use super::{Dice, few, pick};
+use super::{RandomInput, pick, small_id};
 use crate::command::{Change, ServiceChange};
 use crate::objects::task::TaskState;
 use crate::store::check::check;
@@ -64,9 +64,9 @@ fn some_spec(id: u8, dice @ [a, b, c, d, e, _]: [u8; 6]) -> ServiceSpec {
     }
 }
 
-pub(super) fn some_isolation_op(state: &State, (kind, dice): Dice) -> Op {
+pub(super) fn some_isolation_op(state: &State, (kind, dice): RandomInput) -> Op {
     let [a, b, c, d, e, f] = dice;
-    let of = few(a, 4);
+    let of = small_id(a, 4);
     let name = pick(&["a_o1", "a_o2", "b_o3", "o4"], a);
     let known = state
         .tasks()
@@ -127,8 +127,8 @@ pub(super) fn some_isolation_op(state: &State, (kind, dice): Dice) -> Op {
             }
         }
         11..=15 => Op::Plan(vec![Change::CreateTask(NewTask {
-            node: Some(node(few(c, 2))),
-            ..new_task(state, few(b, 6), of, 1)
+            node: Some(node(small_id(c, 2))),
+            ..new_task(state, small_id(b, 6), of, 1)
         })]),
         16 => Op::Plan(vec![match c % 3 {
             0 => Change::Preempt {
@@ -137,7 +137,7 @@ pub(super) fn some_isolation_op(state: &State, (kind, dice): Dice) -> Op {
             },
             1 => Change::Assign {
                 task: known,
-                node: node(few(d, 2)),
+                node: node(small_id(d, 2)),
             },
             _ => Change::DeleteTask { task: known },
         }]),
@@ -185,7 +185,7 @@ fn some_kubernetes_op(state: &State, task: TaskId, [a, _, c, d, e, f]: [u8; 6]) 
                 e.into()
             };
             let effect = (f % 2 == 0).then(|| Op::RemoveService {
-                id: service(few(f / 2, 4)),
+                id: service(small_id(f / 2, 4)),
             });
             write(
                 vec![change(state, key, &body)],

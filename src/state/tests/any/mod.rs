@@ -22,14 +22,14 @@ use crate::encoding::codec;
 use crate::store::check::check;
 
 /// The random input for one command: its kind and its parameters.
-type Dice = (u8, [u8; 6]);
+type RandomInput = (u8, [u8; 6]);
 
 fn pick<T: Copy>(from: &[T], die: u8) -> T {
     from[usize::from(die) % from.len()]
 }
 
 /// Picks from a few IDs, so that commands often refer to the same objects.
-fn few(die: u8, count: u8) -> u128 {
+fn small_id(die: u8, count: u8) -> u128 {
     u128::from(die % count) + 1
 }
 
@@ -41,8 +41,8 @@ fn version(current: Option<u64>, die: u8) -> u64 {
 }
 
 /// Sometimes returns an origin. There are few operation IDs, so that some requests are retries.
-fn some_origin((_, [.., d, e, f]): Dice) -> Option<Box<Origin>> {
-    (f % 4 == 1).then(|| Box::new(origin(few(e, 40), d)))
+fn some_origin((_, [.., d, e, f]): RandomInput) -> Option<Box<Origin>> {
+    (f % 4 == 1).then(|| Box::new(origin(small_id(e, 40), d)))
 }
 
 fn origin(operation: u128, digest: u8) -> Origin {
@@ -56,7 +56,7 @@ fn origin(operation: u128, digest: u8) -> Origin {
 }
 
 /// Returns whether a node receives only the secrets and configs of its own tasks.
-fn tells_only_what_is_needed(state: &State, to: NodeId) -> bool {
+fn assigns_only_needed_files(state: &State, to: NodeId) -> bool {
     let assignment = state.assignment(to, Stamp::default(), &BTreeSet::new());
     let given = assignment.map_or_else(Vec::new, |assignment| assignment.files);
     given.iter().all(|file| {
@@ -94,10 +94,10 @@ proptest! {
     #![proptest_config(rounds())]
 
     #[test]
-    fn any_commands_leave_a_sound_state(
+    fn random_commands_preserve_state_invariants(
         begun in prop::bool::weighted(0.9),
         isolated in prop::bool::weighted(0.4),
-        dice in prop::collection::vec(any::<Dice>(), 1..120),
+        dice in prop::collection::vec(any::<RandomInput>(), 1..120),
         times in prop::collection::vec(0..5_000i64, 120),
         cut in 0..120usize,
     ) {
@@ -147,7 +147,7 @@ Log::started().state
             }
             prop_assert_eq!(check(&state), []);
             for id in 1..=5 {
-                prop_assert!(tells_only_what_is_needed(&state, node(id)));
+                prop_assert!(assigns_only_needed_files(&state, node(id)));
             }
             if place % (1 + cut % 16) == 0 {
                 sessions.sync(&state);

@@ -9,9 +9,9 @@ use swarmr_spec::{ConfigId, Mode, NetworkSpec, NodeSpec, TokenId};
 use super::super::files::{secret, secret_spec, with_secret};
 use super::super::watching::{alert, create_webhook, delivered};
 use super::super::*;
-use super::changes::{STATES, some_change, some_id, some_steer};
+use super::changes::{STATES, some_change, some_id, some_service_action};
 use super::routing::{some_certificate_op, some_routes, some_user_op};
-use super::{Dice, few, origin, pick, version};
+use super::{RandomInput, origin, pick, small_id, version};
 use crate::command::origin::Refusal;
 use crate::command::{
     NodeObservation, RaiseLevel, Recovery, ServiceChange, ServiceScaling, TaskReport,
@@ -23,14 +23,14 @@ use crate::objects::token::JoinToken;
 fn some_spec(dice: [u8; 6]) -> ServiceSpec {
     let [name, look, net, port, mode, _] = dice;
     let mut spec = image(
-        named(&format!("s{}", few(name, 4))),
+        named(&format!("s{}", small_id(name, 4))),
         pick(&["a", "b"], look),
     );
     spec.mode = Mode::Replicated(Replicated {
         replicas: Some(u64::from(look % 4)),
     });
     if net % 3 == 0 {
-        spec = on_network(spec, few(net, 5));
+        spec = on_network(spec, small_id(net, 5));
     }
     if port % 3 == 0 {
         let publish = pick(&[PublishMode::Ingress, PublishMode::Host], mode);
@@ -49,11 +49,11 @@ fn some_spec(dice: [u8; 6]) -> ServiceSpec {
     some_routes(spec, dice)
 }
 
-pub(super) fn some_op(state: &State, (kind, dice): Dice) -> Op {
+pub(super) fn some_op(state: &State, (kind, dice): RandomInput) -> Op {
     let [a, b, c, d, e, f] = dice;
-    let node = node(few(a, 5));
-    let of = service(few(a, 4));
-    let config = ConfigId::from_bits(few(a, 3));
+    let node = node(small_id(a, 5));
+    let of = service(small_id(a, 4));
+    let config = ConfigId::from_bits(small_id(a, 3));
     match kind % 31 {
         28 => some_certificate_op(dice),
         29 => some_user_op(state, dice),
@@ -72,7 +72,7 @@ pub(super) fn some_op(state: &State, (kind, dice): Dice) -> Op {
             unlock_key: None,
         },
         2 => Op::AddNode(Box::new(add_node(
-            few(a, 5),
+            small_id(a, 5),
             pick(&[Role::Worker, Role::Manager], b),
         ))),
         3 => Op::UpdateNode {
@@ -97,7 +97,7 @@ pub(super) fn some_op(state: &State, (kind, dice): Dice) -> Op {
             force: b % 2 == 0,
         },
         6 if f % 8 == 0 => Op::NoteRefusals(vec![Refusal {
-            origin: origin(few(b, 40), c),
+            origin: origin(small_id(b, 40), c),
             request: "POST /".to_owned(),
             why: String::new(),
         }]),
@@ -144,12 +144,12 @@ pub(super) fn some_op(state: &State, (kind, dice): Dice) -> Op {
         }
         12 if b % 3 > 0 => Op::SteerService {
             id: of,
-            steer: some_steer(state, [c, d, e, f, a, b]),
+            steer: some_service_action(state, [c, d, e, f, a, b]),
         },
         12 => Op::RemoveService { id: of },
         13 => {
             let mut spec = NetworkSpec {
-                name: format!("net{}", few(b, 6)),
+                name: format!("net{}", small_id(b, 6)),
                 ..NetworkSpec::default()
             };
             if c % 3 > 0 {
@@ -159,12 +159,12 @@ pub(super) fn some_op(state: &State, (kind, dice): Dice) -> Op {
                 }];
             }
             Op::CreateNetwork {
-                id: network(few(a, 5)),
+                id: network(small_id(a, 5)),
                 spec: Box::new(spec),
             }
         }
         14 => Op::RemoveNetwork {
-            id: network(few(a, 5)),
+            id: network(small_id(a, 5)),
         },
         15..=17 if f % 2 == 0 => some_secret_op(state, [a, b, c, d, e, f]),
         15 => Op::CreateConfig {
@@ -201,13 +201,13 @@ pub(super) fn some_op(state: &State, (kind, dice): Dice) -> Op {
         25 => some_token_op([a, b, c, d, e, f]),
         26 if b % 4 > 0 => Op::FormerManagerTold { node },
         26 => Op::Recover(Box::new(Recovery {
-            node: add_node(few(a, 5), Role::Manager),
+            node: add_node(small_id(a, 5), Role::Manager),
             raft_id: state.index() + 100,
         })),
         27 => Op::RaiseLevel(Box::new(RaiseLevel {
             level: pick(&["1", "2", "3", "4"], b).parse().expect("a level"),
             seen: version(Some(state.index()), c),
-            nodes: vec![(node, add_node(few(d, 5), Role::Worker).description)],
+            nodes: vec![(node, add_node(small_id(d, 5), Role::Worker).description)],
         })),
         _ => {
             let changes = [(a, [b, c, d, e, f, a]), (b, [c, d, e, f, a, b])];
@@ -257,7 +257,7 @@ fn some_root_op(state: &State, [a, b, c, ..]: [u8; 6]) -> Op {
 }
 
 fn some_watching_op(state: &State, [a, b, c, ..]: [u8; 6]) -> Op {
-    let name = format!("h{}", few(a, 3));
+    let name = format!("h{}", small_id(a, 3));
     match b % 5 {
         0 => Op::NoteBackup,
         1 => create_webhook(&name),
@@ -265,13 +265,13 @@ fn some_watching_op(state: &State, [a, b, c, ..]: [u8; 6]) -> Op {
         3 => delivered(&name, Timestamp(state.clock().0 - i64::from(c % 8))),
         _ => Op::ChangeAlerts {
             raised: vec![alert("node-down", &name)],
-            ended: vec![alert("node-down", &format!("h{}", few(c, 3))).key()],
+            ended: vec![alert("node-down", &format!("h{}", small_id(c, 3))).key()],
         },
     }
 }
 
 fn some_token_op([a, b, c, d, ..]: [u8; 6]) -> Op {
-    let id = TokenId::from_bits(few(a, 3));
+    let id = TokenId::from_bits(small_id(a, 3));
     let role = pick(&[Role::Worker, Role::Manager], b);
     match c % 4 {
         0 => Op::RemoveToken { id },
@@ -287,7 +287,7 @@ fn some_token_op([a, b, c, d, ..]: [u8; 6]) -> Op {
         })),
         _ => Op::AddNodeByToken {
             token: id,
-            node: Box::new(add_node(few(d, 5), role)),
+            node: Box::new(add_node(small_id(d, 5), role)),
         },
     }
 }
@@ -302,12 +302,12 @@ fn some_files(state: &State, spec: ServiceSpec, die: u8) -> ServiceSpec {
 }
 
 pub(super) fn some_secret_op(state: &State, [a, b, c, d, ..]: [u8; 6]) -> Op {
-    let id = secret(few(a, 4));
+    let id = secret(small_id(a, 4));
     let known = state.secret(id);
     let version = version(known.map(|it| it.meta.version), b);
     let name = match known.filter(|_| d % 4 > 0) {
         Some(known) => known.spec.name.clone(),
-        None => format!("c{}", few(c, 3)),
+        None => format!("c{}", small_id(c, 3)),
     };
     let spec = secret_spec(&name, pick(&["x", "y"], d));
     match c % 6 {
@@ -316,7 +316,7 @@ pub(super) fn some_secret_op(state: &State, [a, b, c, d, ..]: [u8; 6]) -> Op {
         2 | 3 => Op::RenewSecret {
             former: id,
             version,
-            id: secret(few(b, 8)),
+            id: secret(small_id(b, 8)),
             spec,
         },
         _ => Op::CreateSecret { id, spec },
@@ -325,7 +325,7 @@ pub(super) fn some_secret_op(state: &State, [a, b, c, d, ..]: [u8; 6]) -> Op {
 
 fn some_config(name: u8, payload: u8) -> ConfigSpec {
     ConfigSpec {
-        name: format!("c{}", few(name, 3)),
+        name: format!("c{}", small_id(name, 3)),
         data: Payload(vec![payload % 2].into()),
         ..ConfigSpec::default()
     }

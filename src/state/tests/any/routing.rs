@@ -7,7 +7,7 @@ use swarmr_spec::secret::SecretPayload;
 use super::super::routing::{authority, challenge, failed, issued};
 use super::super::users::{create_user, session};
 use super::super::*;
-use super::{few, pick, version};
+use super::{pick, small_id, version};
 use crate::objects::routing::CertificateChange;
 
 const HOSTS: [&str; 3] = ["a.test", "b.test", "*.test"];
@@ -51,8 +51,8 @@ pub(super) fn some_certificate_op([a, b, c, ..]: [u8; 6]) -> Op {
 }
 
 pub(super) fn some_user_op(state: &State, [a, b, c, d, ..]: [u8; 6]) -> Op {
-    let name = format!("u{}", few(a, 2));
-    let id = few(b, 4).to_string();
+    let name = format!("u{}", small_id(a, 2));
+    let id = small_id(b, 4).to_string();
     match c % 8 {
         0 | 1 => create_user(&name),
         2 => Op::UpdateUser {

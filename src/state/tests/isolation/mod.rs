@@ -21,7 +21,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::{Protocol, ResourceRequirements, Resources};
 
-use super::routing::{accepted, refused, respecify};
+use super::routing::{accepted, refused, update_spec};
 use super::rules::create_network;
 use super::*;
 use crate::assignment::{Assignment, Stamp};

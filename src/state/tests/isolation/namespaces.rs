@@ -38,7 +38,7 @@ fn a_name_belongs_to_the_namespace_of_its_prefix_if_that_exists() {
 }
 
 #[test]
-fn a_new_namespace_takes_over_nothing() {
+fn new_namespace_is_rejected_if_its_prefix_is_in_use() {
     let taken = |spec, reason| {
         let mut log = cluster();
         accepted(log.create(1, spec));

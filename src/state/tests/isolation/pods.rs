@@ -158,7 +158,7 @@ fn lowering_a_partition_continues_the_update() {
     };
     let mut log = cluster();
     log.start(1, ordered("db:1", 1));
-    respecify(&mut log, 1, ordered("db:2", 1));
+    update_spec(&mut log, 1, ordered("db:2", 1));
     let updated = log.state.service(service(1)).unwrap().clone();
     let mut rollout = Box::new(updated.rollout.clone().unwrap());
     rollout.state = RolloutState::Completed;
@@ -170,7 +170,7 @@ fn lowering_a_partition_continues_the_update() {
         rollout,
     }]);
 
-    accepted(respecify(&mut log, 1, ordered("db:2", 0)));
+    accepted(update_spec(&mut log, 1, ordered("db:2", 0)));
     let after = log.state.service(service).unwrap();
     let rollout = after.rollout.as_ref().unwrap();
     assert_eq!(

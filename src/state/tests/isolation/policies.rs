@@ -103,7 +103,7 @@ fn a_policy_never_selects_tasks_that_it_cannot_restrict() {
     log.running(1, 1, 1);
     let all = ("all", "");
     refused(log.policy(all, &["nodes"], &[]), "would select service web");
-    accepted(respecify(&mut log, 1, app("web", "web")));
+    accepted(update_spec(&mut log, 1, app("web", "web")));
     refused(
         log.policy(all, &["nodes"], &[]),
         "let an update replace the tasks",

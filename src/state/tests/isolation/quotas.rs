@@ -119,9 +119,9 @@ fn writes_over_a_count_quota_are_refused() {
         }),
         ..with_volume(named("team_web"), "team_data-{{.Task.Slot}}")
     };
-    accepted(respecify(&mut log, 1, slots(2)));
+    accepted(update_spec(&mut log, 1, slots(2)));
     assert_eq!(log.state.quota_used("team", QuotaResource::Volumes), 2);
-    refused(respecify(&mut log, 1, slots(3)), "quota volumes");
+    refused(update_spec(&mut log, 1, slots(3)), "quota volumes");
     log.namespace("team", "volumes=1");
-    accepted(respecify(&mut log, 1, image(slots(2), "newer")));
+    accepted(update_spec(&mut log, 1, image(slots(2), "newer")));
 }

@@ -135,9 +135,9 @@ fn a_swarm_task_has_a_valid_pod_name_and_its_services_short_name() {
 #[test]
 fn nodes_with_one_host_name_have_different_names() {
     let mut log = kubernetes_cluster();
-    let mut twin = add_node(3 << 100, Role::Worker);
-    twin.description.hostname = "N2".to_owned();
-    accepted(log.apply(Op::AddNode(Box::new(twin))));
+    let mut duplicate = add_node(3 << 100, Role::Worker);
+    duplicate.description.hostname = "N2".to_owned();
+    accepted(log.apply(Op::AddNode(Box::new(duplicate))));
     let names: Vec<String> = log
         .state
         .nodes()

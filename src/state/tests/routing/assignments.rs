@@ -13,12 +13,12 @@ use crate::objects::service::{Hold, Rollout};
 use crate::objects::task::TaskState;
 
 /// A cluster whose cached assignments are compared with the complete ones on every read.
-struct Watched {
+struct CheckedCluster {
     log: Log,
     sessions: Sessions,
 }
 
-impl Watched {
+impl CheckedCluster {
     fn new() -> Self {
         Self {
             log: Log::started(),
@@ -52,7 +52,7 @@ fn certificates(routing: &AssignedRouting) -> Vec<String> {
 
 #[test]
 fn backends_are_the_serving_tasks_on_live_nodes() {
-    let mut cluster = Watched::new();
+    let mut cluster = CheckedCluster::new();
     let routing = cluster.after(|log| {
         log.create(1, routed("web", &["A.test/api/=80"]));
         log.running(1, 1, 1);
@@ -104,16 +104,16 @@ fn a_step_by_requests_gives_the_new_tasks_its_share() {
         }]);
         accepted(log.apply(Op::SteerService { id: web.id, steer }));
     };
-    let mut cluster = Watched::new();
+    let mut cluster = CheckedCluster::new();
     let routing = cluster.after(|log| {
         log.create(1, web("web:1", StepUnit::Tasks));
         log.running(1, 1, 1);
         log.running(2, 1, 2);
-        respecify(log, 1, web("web:2", StepUnit::Tasks));
+        update_spec(log, 1, web("web:2", StepUnit::Tasks));
         log.running(3, 1, 3);
     });
     assert_eq!(weights(&routing), [1, 1, 1]);
-    let routing = cluster.after(|log| respecify(log, 1, web("web:2", StepUnit::Requests)));
+    let routing = cluster.after(|log| update_spec(log, 1, web("web:2", StepUnit::Requests)));
     assert_eq!(weights(&routing), [19, 19, 2]);
     let mut failed = cluster.log.clone();
     failed.apply(fail_rollout(&failed, 1));
@@ -124,7 +124,7 @@ fn a_step_by_requests_gives_the_new_tasks_its_share() {
 
 #[test]
 fn an_issued_certificate_is_sent_while_a_route_needs_its_source() {
-    let mut cluster = Watched::new();
+    let mut cluster = CheckedCluster::new();
     let web = |tls: &str| routed("web", &[&format!("*.a.test=80{tls}"), "b.test=80"]);
     let routing = cluster.after(|log| {
         log.create(1, web(""));
@@ -136,15 +136,15 @@ fn an_issued_certificate_is_sent_while_a_route_needs_its_source() {
     assert!(routing.challenges.is_empty() && routing.certificates.is_empty());
     let routing = cluster.after(|log| change(log, issued("*.a.test", CertificateSource::Cluster)));
     assert_eq!(certificates(&routing), ["*.a.test chain\nkey"]);
-    let routing = cluster.after(|log| respecify(log, 1, web(",tls=off")));
+    let routing = cluster.after(|log| update_spec(log, 1, web(",tls=off")));
     assert_eq!(routing.certificates, []);
-    let routing = cluster.after(|log| respecify(log, 1, web("")));
+    let routing = cluster.after(|log| update_spec(log, 1, web("")));
     assert_eq!(certificates(&routing), ["*.a.test chain\nkey"]);
 }
 
 #[test]
 fn the_newest_secrets_reach_only_nodes_at_level_3() {
-    let mut cluster = Watched::new();
+    let mut cluster = CheckedCluster::new();
     let route = "a.test=80,tls=secret:pem,basic-auth=staff";
     let passwords = |text| [("staff".to_owned(), SecretPayload::new(text))];
     let first = cluster.after(|log| {
@@ -164,7 +164,7 @@ fn the_newest_secrets_reach_only_nodes_at_level_3() {
     assert_eq!(routing(&cluster.log, 2), renewed);
 
     let missing = cluster.after(|log| {
-        respecify(log, 1, image(named("web"), "web:2"));
+        update_spec(log, 1, image(named("web"), "web:2"));
         accepted(log.apply(Op::RemoveSecret { id: secret(4) }));
         log.apply(fail_rollout(log, 1));
     });

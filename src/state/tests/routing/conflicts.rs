@@ -43,7 +43,7 @@ fn a_host_and_path_are_shared_only_by_weighted_routes_with_the_same_options() {
 fn a_service_conflicts_with_its_new_routes_but_not_with_those_that_it_replaces() {
     let mut log = Log::started();
     log.create(1, routed("web", &["a.test=80"]));
-    accepted(respecify(
+    accepted(update_spec(
         &mut log,
         1,
         routed("web", &["a.test=81,tls=off"]),
@@ -51,7 +51,7 @@ fn a_service_conflicts_with_its_new_routes_but_not_with_those_that_it_replaces()
     for second in ["a.test=82,tls=off", "a.test/api=82"] {
         let spec = routed("web", &["a.test=81,tls=off", second]);
         refused(
-            respecify(&mut log, 1, spec),
+            update_spec(&mut log, 1, spec),
             "another route of this service",
         );
     }
@@ -63,7 +63,7 @@ fn a_service_conflicts_with_its_new_routes_but_not_with_those_that_it_replaces()
 fn only_an_automatic_rollback_may_leave_a_conflict() {
     let mut log = Log::started();
     log.create(1, image(routed("shop", &["a.test=80,tls=off"]), "shop:1"));
-    respecify(&mut log, 1, image(routed("shop", &["b.test=80"]), "shop:2"));
+    update_spec(&mut log, 1, image(routed("shop", &["b.test=80"]), "shop:2"));
     accepted(log.create(2, routed("blog", &["a.test=80"])));
     refused(update(&mut log, 1, ServiceChange::RollBack), "service blog");
     log.apply(fail_rollout(&log, 1));
@@ -75,7 +75,7 @@ fn only_an_automatic_rollback_may_leave_a_conflict() {
         "the first decides"
     );
     let unrelated = image(routed("blog", &["a.test=80"]), "blog:2");
-    accepted(respecify(&mut log, 2, unrelated));
+    accepted(update_spec(&mut log, 2, unrelated));
 }
 
 #[test]
@@ -88,13 +88,13 @@ fn the_proxy_and_services_never_share_a_port() {
         refused(log.create(2, both), "port 80/tcp is in use by the proxy");
         accepted(log.create(1, nginx(443)));
         refused(log.create(2, web.clone()), "service nginx publishes it");
-        accepted(respecify(&mut log, 1, nginx(8443)));
+        accepted(update_spec(&mut log, 1, nginx(8443)));
         accepted(log.create(2, web));
-        refused(respecify(&mut log, 1, nginx(80)), "routes of service web");
+        refused(update_spec(&mut log, 1, nginx(80)), "routes of service web");
         let onto_nginx = configure(&log, &ports(80, 8443));
         refused(log.apply(onto_nginx), "service nginx publishes it");
         accepted(log.apply(configure(&log, &ports(30_000, 443))));
-        accepted(respecify(&mut log, 1, nginx(80)));
+        accepted(update_spec(&mut log, 1, nginx(80)));
         log.create(3, publishing(named("any"), 0, PublishMode::Ingress));
         let endpoint = &log.state.service(service(3)).unwrap().endpoint;
         assert_eq!(endpoint.ports[0].published_port, 30_001);
@@ -121,7 +121,7 @@ fn a_secret_exists_for_as_long_as_a_route_uses_it() {
         accepted(log.create(1, routed("web", &[route])));
         let remove = Op::RemoveSecret { id: secret(1) };
         refused(log.apply(remove.clone()), "the following service: web");
-        respecify(&mut log, 1, named("web"));
+        update_spec(&mut log, 1, named("web"));
         accepted(log.apply(remove));
     }
 }

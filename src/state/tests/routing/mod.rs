@@ -36,7 +36,7 @@ pub(super) fn refused(reply: Reply, reason: &str) {
     assert!(why.contains(reason), "{why}");
 }
 
-pub(super) fn respecify(log: &mut Log, id: u128, spec: ServiceSpec) -> Reply {
+pub(super) fn update_spec(log: &mut Log, id: u128, spec: ServiceSpec) -> Reply {
     update(log, id, ServiceChange::Spec(spec))
 }
 
@@ -142,9 +142,9 @@ fn everything_about_routes_needs_level_3() {
 fn a_failed_rollout_is_rolled_back_once_and_only_at_its_version() {
     let mut log = Log::started();
     log.create(1, image(named("web"), "web:1"));
-    respecify(&mut log, 1, image(named("web"), "web:2"));
+    update_spec(&mut log, 1, image(named("web"), "web:2"));
     let outdated = fail_rollout(&log, 1);
-    respecify(&mut log, 1, image(named("web"), "web:3"));
+    update_spec(&mut log, 1, image(named("web"), "web:3"));
     let mut status_after = |op: Option<Op>| {
         accepted(log.apply(op.unwrap_or_else(|| fail_rollout(&log, 1))));
         let web = log.state.service(service(1)).unwrap();

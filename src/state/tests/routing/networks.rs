@@ -34,13 +34,13 @@ fn every_node_is_on_the_network_of_a_routed_service() {
     assert_eq!(gateways(&log, 1), 2);
     let remove = Op::RemoveNetwork { id: network(1) };
     refused(log.apply(remove.clone()), "in use by service web");
-    respecify(&mut log, 1, named("web"));
+    update_spec(&mut log, 1, named("web"));
     assert_eq!(gateways(&log, 1), 0);
     accepted(log.apply(remove));
-    refused(respecify(&mut log, 1, routed("web", ROUTE)), "no ingress");
+    refused(update_spec(&mut log, 1, routed("web", ROUTE)), "no ingress");
     let mut on_host = on_network(routed("web", ROUTE), 2);
     "host".clone_into(&mut on_host.task_template.networks[0].target);
-    refused(respecify(&mut log, 1, on_host), "tasks on network host");
+    refused(update_spec(&mut log, 1, on_host), "tasks on network host");
 }
 
 #[test]
@@ -50,7 +50,11 @@ fn routes_of_a_service_with_an_overlay_replace_no_tasks() {
     create_network(&mut log, 2, "app", "");
     log.create(1, on_network(named("web"), 2));
     log.running(1, 1, 1);
-    accepted(respecify(&mut log, 1, on_network(routed("web", ROUTE), 2)));
+    accepted(update_spec(
+        &mut log,
+        1,
+        on_network(routed("web", ROUTE), 2),
+    ));
     assert!(!replaces_tasks(&log));
     assert_eq!([gateways(&log, 1), gateways(&log, 2)], [0, 2]);
     let route = &routing(&log, 2).routes[0];
@@ -62,11 +66,11 @@ fn tasks_are_replaced_only_to_join_the_ingress_network() {
     let mut log = Log::started();
     log.create(1, named("web"));
     log.running(1, 1, 1);
-    respecify(&mut log, 1, routed("web", ROUTE));
+    update_spec(&mut log, 1, routed("web", ROUTE));
     assert!(replaces_tasks(&log));
     assert_eq!(routing(&log, 1).routes[0].backends, []);
     for routes in [&["b.test=81"][..], &[]] {
-        accepted(respecify(&mut log, 1, routed("web", routes)));
+        accepted(update_spec(&mut log, 1, routed("web", routes)));
         assert!(!replaces_tasks(&log));
     }
 }
@@ -76,7 +80,7 @@ fn a_rollback_to_a_route_replaces_tasks_that_were_created_without_it() {
     let mut log = Log::started();
     log.create(1, routed("web", ROUTE));
     log.running(1, 1, 1);
-    respecify(&mut log, 1, named("web"));
+    update_spec(&mut log, 1, named("web"));
     let mut scaled = log.clone();
     accepted(update(&mut log, 1, ServiceChange::RollBack));
     assert!(!replaces_tasks(&log));

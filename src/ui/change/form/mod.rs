@@ -98,10 +98,10 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn role(&self, visitor: &UiUser) -> ClientRole {
+    fn role(&self, ui_user: &UiUser) -> ClientRole {
         match self.service {
-            Some(service) => visitor.role_for(service.name()),
-            None => visitor.insider.role(),
+            Some(service) => ui_user.role_for(service.name()),
+            None => ui_user.api_client.role(),
         }
     }
 
@@ -178,30 +178,30 @@ impl Outcome {
 
 /// Renders the form for a service, or for a new one. A link cannot prefill it, so users apply only
 /// what they entered themselves.
-pub(crate) fn show(visitor: &UiUser, service: Option<&Service>) -> Response<Body> {
+pub(crate) fn show(ui_user: &UiUser, service: Option<&Service>) -> Response<Body> {
     let draft = Draft::read(service, &Query::default());
-    if draft.role(visitor) >= ROLE {
-        page::render(visitor, &draft, &Outcome::default())
+    if draft.role(ui_user) >= ROLE {
+        page::render(ui_user, &draft, &Outcome::default())
     } else {
-        page::forbidden(visitor, &draft)
+        page::forbidden(ui_user, &draft)
     }
 }
 
 /// Handles the submitted form: previews the change, or applies it.
 pub(crate) async fn submit(
-    visitor: &UiUser,
+    ui_user: &UiUser,
     service: Option<&Service>,
     form: &Query,
 ) -> Response<Body> {
-    let api = &visitor.insider;
+    let api = &ui_user.api_client;
     let draft = Draft::read(service, form);
-    if draft.role(visitor) < ROLE {
-        return page::forbidden(visitor, &draft);
+    if draft.role(ui_user) < ROLE {
+        return page::forbidden(ui_user, &draft);
     }
     let mut outcome = Outcome::default();
     let mut spec = match draft.spec() {
         Ok(spec) => spec,
-        Err(errors) => return page::render(visitor, &draft, &Outcome { errors, ..outcome }),
+        Err(errors) => return page::render(ui_user, &draft, &Outcome { errors, ..outcome }),
     };
     outcome.warnings = draft.resolve(api, &mut spec).await;
     let differences = difference::between(&draft, &spec);
@@ -232,5 +232,5 @@ pub(crate) async fn submit(
         }
     }
     outcome.differences = Some(differences);
-    page::render(visitor, &draft, &outcome)
+    page::render(ui_user, &draft, &outcome)
 }

@@ -23,24 +23,24 @@ fn title(draft: &Draft<'_>) -> String {
     }
 }
 
-pub(super) fn forbidden(visitor: &UiUser, draft: &Draft<'_>) -> Response<Body> {
-    let role = draft.role(visitor);
+pub(super) fn forbidden(ui_user: &UiUser, draft: &Draft<'_>) -> Response<Body> {
+    let role = draft.role(ui_user);
     let body = html! {
         p.refusal role="alert" { "You are signed in as " (role) ", but this requires the " (ROLE) " role." }
     };
-    Layout::of(visitor, &title(draft)).answer(StatusCode::FORBIDDEN, body)
+    Layout::of(ui_user, &title(draft)).answer(StatusCode::FORBIDDEN, body)
 }
 
-pub(super) fn render(visitor: &UiUser, draft: &Draft<'_>, outcome: &Outcome) -> Response<Body> {
+pub(super) fn render(ui_user: &UiUser, draft: &Draft<'_>, outcome: &Outcome) -> Response<Body> {
     let hidden = html! {
-        input type="hidden" name="token" value=(visitor.token);
-        input type="hidden" name="key" value=(visitor.insider.fresh_key());
+        input type="hidden" name="token" value=(ui_user.token);
+        input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
     };
     let body = html! {
-        @if draft.service.is_none() { (naming_hint(visitor)) }
+        @if draft.service.is_none() { (naming_hint(ui_user)) }
         (form(draft, outcome, &hidden))
     };
-    Layout::of(visitor, &title(draft)).answer(outcome.status(), body)
+    Layout::of(ui_user, &title(draft)).answer(outcome.status(), body)
 }
 
 pub(super) fn form(draft: &Draft<'_>, outcome: &Outcome, hidden: &Markup) -> Markup {

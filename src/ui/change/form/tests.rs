@@ -10,7 +10,7 @@ fn spec(container: serde_json::Value) -> ServiceSpec {
     serde_json::from_value(spec).unwrap()
 }
 
-fn written(mut spec: ServiceSpec, field: Field, text: &str) -> Result<ServiceSpec, String> {
+fn with_field(mut spec: ServiceSpec, field: Field, text: &str) -> Result<ServiceSpec, String> {
     let result = field.write(&mut spec, text);
     result.map(|()| spec).map_err(|error| error.to_string())
 }
@@ -22,7 +22,7 @@ fn unusual_variables_survive_an_edit_of_others() {
     let text = Field::Environment.read(&before);
     assert_eq!(text.lines().next(), Some(r#""KEY=a\r\nb""#));
     let text = format!("{text}\n\n  NEW=a=b\n\"PEM=1\\n2\"\n");
-    let after = written(before, Field::Environment, &text).unwrap();
+    let after = with_field(before, Field::Environment, &text).unwrap();
     assert_eq!(
         after.task_template.container_spec.env,
         [&env[..], &["NEW=a=b", "PEM=1\n2"]].concat()
@@ -46,7 +46,7 @@ fn invalid_text_is_refused() {
         (Field::CpuLimit, "-1", "invalid number of CPUs"),
         (Field::MemoryReservation, "lots", "invalid size"),
     ] {
-        let refused = written(ServiceSpec::default(), field, text).unwrap_err();
+        let refused = with_field(ServiceSpec::default(), field, text).unwrap_err();
         assert!(refused.contains(error), "{text}: {refused}");
     }
 }
@@ -54,7 +54,7 @@ fn invalid_text_is_refused() {
 #[test]
 fn sizes_are_shown_exactly() {
     for (text, shown) in [("512m", "512MiB"), ("1000000001", "1000000001"), ("", "")] {
-        let spec = written(ServiceSpec::default(), Field::MemoryLimit, text).unwrap();
+        let spec = with_field(ServiceSpec::default(), Field::MemoryLimit, text).unwrap();
         assert_eq!(Field::MemoryLimit.read(&spec), shown);
     }
 }
@@ -65,7 +65,7 @@ fn only_a_new_tag_drops_the_digest() {
     let before = spec(json!({"Image": pinned}));
     assert_eq!(Field::Image.read(&before), "web:1");
     for (text, image) in [("web:1 ", pinned.as_str()), ("web:2", "web:2")] {
-        let after = written(before.clone(), Field::Image, text).unwrap();
+        let after = with_field(before.clone(), Field::Image, text).unwrap();
         assert_eq!(after.task_template.container_spec.image, image);
     }
 }
@@ -96,12 +96,12 @@ fn empty_fields_add_no_extension_and_clearing_keeps_an_empty_one() {
         (Field::MaxUnavailable, "25%"),
         (Field::Priority, "-5"),
     ] {
-        let plain = written(ServiceSpec::default(), field, "").unwrap();
+        let plain = with_field(ServiceSpec::default(), field, "").unwrap();
         assert_eq!(plain.swarmr, None);
-        let set = written(plain, field, text).unwrap();
+        let set = with_field(plain, field, text).unwrap();
         assert_eq!(field.read(&set), text);
-        let cleared = written(set, field, " ").unwrap();
+        let cleared = with_field(set, field, " ").unwrap();
         assert_eq!(cleared.swarmr, Some(Default::default()));
-        assert!(written(cleared, field, "soon").is_err(), "{field:?}");
+        assert!(with_field(cleared, field, "soon").is_err(), "{field:?}");
     }
 }

@@ -25,7 +25,7 @@ use crate::parts::{not_found, path};
 use crate::reply;
 
 /// Returns the role that the API requires to write an object.
-const fn needs(kind: ObjectKind) -> ClientRole {
+const fn required_role(kind: ObjectKind) -> ClientRole {
     match kind {
         ObjectKind::Namespace => ClientRole::Admin,
         ObjectKind::SelectorService | ObjectKind::NetworkPolicy => ClientRole::Operator,
@@ -34,14 +34,14 @@ const fn needs(kind: ObjectKind) -> ClientRole {
 
 pub(crate) fn create_button(ctx: &ViewContext, kind: ObjectKind) -> Markup {
     html! {
-        @if ctx.role >= needs(kind) {
+        @if ctx.role >= required_role(kind) {
             p.buttons { a.button.main href=(path(&["new", kind.path()])) { "Create " (kind.noun()) } }
         }
     }
 }
 
 pub(crate) fn edit_button(role: ClientRole, kind: ObjectKind, name: &str) -> Markup {
-    html! { @if role >= needs(kind) { a.button href=(path(&[kind.path(), name, "edit"])) { "Edit" } } }
+    html! { @if role >= required_role(kind) { a.button href=(path(&[kind.path(), name, "edit"])) { "Edit" } } }
 }
 
 /// Parses the path of a form. The name is `None` for a new object.
@@ -55,16 +55,16 @@ pub(crate) fn parse<'a>(parts: &[&'a str]) -> Option<(ObjectKind, Option<&'a str
 
 /// Renders the form or, if it was `submitted`, previews or applies it.
 pub(crate) async fn respond(
-    visitor: &UiUser,
+    ui_user: &UiUser,
     (kind, name): (ObjectKind, Option<&str>),
     submitted: Option<&Query>,
 ) -> Response<Body> {
     match kind {
-        ObjectKind::Namespace => handle::<NamespaceSpec>(visitor, name, submitted).await,
+        ObjectKind::Namespace => handle::<NamespaceSpec>(ui_user, name, submitted).await,
         ObjectKind::SelectorService => {
-            handle::<SelectorServiceSpec>(visitor, name, submitted).await
+            handle::<SelectorServiceSpec>(ui_user, name, submitted).await
         }
-        ObjectKind::NetworkPolicy => handle::<NetworkPolicySpec>(visitor, name, submitted).await,
+        ObjectKind::NetworkPolicy => handle::<NetworkPolicySpec>(ui_user, name, submitted).await,
     }
 }
 
@@ -82,15 +82,15 @@ struct Draft<'a, S> {
 }
 
 async fn handle<S: Editable>(
-    visitor: &UiUser,
+    ui_user: &UiUser,
     name: Option<&str>,
     submitted: Option<&Query>,
 ) -> Response<Body> {
-    let state = visitor.insider.state();
+    let state = ui_user.api_client.state();
     let (base, version) = match name.map(|name| (name, S::find(&state, name))) {
         None => (S::default(), 0),
         Some((_, Some(found))) => found,
-        Some((name, None)) => return crate::missing(visitor, &not_found(S::KIND, name)),
+        Some((name, None)) => return crate::missing(ui_user, &not_found(S::KIND, name)),
     };
     let mut draft = Draft {
         name,
@@ -102,21 +102,21 @@ async fn handle<S: Editable>(
         refusal: None,
     };
     let role = match name {
-        Some(name) => visitor.role_for(name),
-        None => visitor.insider.role(),
+        Some(name) => ui_user.role_for(name),
+        None => ui_user.api_client.role(),
     };
-    if role < needs(S::KIND) {
+    if role < required_role(S::KIND) {
         let body = html! {
-            p.refusal role="alert" { "Your role is " (role) ", but this requires the " (needs(S::KIND)) " role." }
+            p.refusal role="alert" { "Your role is " (role) ", but this requires the " (required_role(S::KIND)) " role." }
         };
-        return Layout::of(visitor, &draft.title()).answer(StatusCode::FORBIDDEN, body);
+        return Layout::of(ui_user, &draft.title()).answer(StatusCode::FORBIDDEN, body);
     }
     if let Some(form) = submitted
         && let Some(spec) = draft.read(form)
     {
         if form.get("do") == Some("apply") {
             let body = serde_json::to_vec(&spec).unwrap_or_default();
-            let api = &visitor.insider;
+            let api = &ui_user.api_client;
             let request = draft.request();
             match api
                 .change(Method::POST, &request, body, form.get("key"))
@@ -134,7 +134,7 @@ async fn handle<S: Editable>(
         None if !draft.errors.is_empty() => StatusCode::BAD_REQUEST,
         None => StatusCode::OK,
     };
-    Layout::of(visitor, &draft.title()).answer(status, draft.render(visitor))
+    Layout::of(ui_user, &draft.title()).answer(status, draft.render(ui_user))
 }
 
 impl<S: Editable> Draft<'_, S> {
@@ -184,16 +184,16 @@ impl<S: Editable> Draft<'_, S> {
         }
     }
 
-    fn render(&self, visitor: &UiUser) -> Markup {
+    fn render(&self, ui_user: &UiUser) -> Markup {
         let back = match self.name {
             Some(name) => path(&[S::KIND.path(), name]),
             None => path(&[S::KIND.path()]),
         };
         html! {
-            @if self.name.is_none() { (naming_hint(visitor)) }
+            @if self.name.is_none() { (naming_hint(ui_user)) }
             form.fields.card method="post" {
-                input type="hidden" name="token" value=(visitor.token);
-                input type="hidden" name="key" value=(visitor.insider.fresh_key());
+                input type="hidden" name="token" value=(ui_user.token);
+                input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
                 input type="hidden" name="version" value=(self.version);
                 @if let Some(refusal) = &self.refusal { p.refusal role="alert" { (refusal.message) } }
                 @for field in self.fields() { (self.input(field)) }

@@ -50,9 +50,9 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
 
 /// Summarizes the cluster's health in one sentence. Each problem is listed once below it.
 fn sentence(report: &StatusReport, active_alerts: usize) -> (Tone, String) {
-    let wrong = report.problems.len();
-    let on_their_way = report.converging.len();
-    match (wrong, on_their_way) {
+    let problem_count = report.problems.len();
+    let converging_count = report.converging.len();
+    match (problem_count, converging_count) {
         (0, _) if active_alerts > 0 => {
             let alerts = count(active_alerts, "active alert");
             (Tone::Busy, format!("The cluster has {alerts}."))
@@ -74,10 +74,10 @@ fn sentence(report: &StatusReport, active_alerts: usize) -> (Tone, String) {
 }
 
 /// Describes how many more manager failures the cluster tolerates.
-fn margin(consensus: &Consensus) -> String {
+fn fault_tolerance(consensus: &Consensus) -> String {
     let voters = consensus.voters.len();
-    let answering = voters.saturating_sub(consensus.unreachable.len());
-    match answering.checked_sub(consensus.quorum()) {
+    let reachable = voters.saturating_sub(consensus.unreachable.len());
+    match reachable.checked_sub(consensus.quorum()) {
         None => "quorum lost, no changes are possible".to_owned(),
         Some(0) => "cannot tolerate a manager failure".to_owned(),
         Some(spare) => format!("tolerates {}", count(spare, "manager failure")),
@@ -100,7 +100,7 @@ fn health(ctx: &ViewContext) -> Part {
     let managers = html! {
         (count(ctx.consensus.voters.len(), "manager"))
         @if let Some(leader) = &report.leader { ", leader " (leader) }
-        "; " (margin(&ctx.consensus))
+        "; " (fault_tolerance(&ctx.consensus))
     };
     let nodes = html! {
         (count(all, "node"))
@@ -133,9 +133,9 @@ fn is_firing(ctx: &ViewContext, finding: &Alert) -> bool {
 /// Renders all problems except alerts and waiting tasks, which have their own sections.
 fn problems(ctx: &ViewContext, waiting: &[&Alert]) -> Part {
     let report = &ctx.data.report;
-    let elsewhere = waiting.iter().copied().chain(firing(ctx));
-    let elsewhere: BTreeSet<&String> = elsewhere.map(|it| &it.what).collect();
-    let is_other = |problem: &&StatusProblem| !elsewhere.contains(&problem.what);
+    let already_listed = waiting.iter().copied().chain(firing(ctx));
+    let already_listed: BTreeSet<&String> = already_listed.map(|it| &it.what).collect();
+    let is_other = |problem: &&StatusProblem| !already_listed.contains(&problem.what);
     let problems: Vec<_> = report.problems.iter().filter(is_other).collect();
     let problem = short_list(&problems, |problem| {
         let alert = report.alerts.iter().find(|it| it.what == problem.what);
@@ -271,8 +271,8 @@ fn single_points_of_failure(ctx: &ViewContext) -> Part {
 fn service_links(services: &[&Service]) -> Markup {
     let left = services.len().saturating_sub(MAX_LISTED);
     html! {
-        @for (place, service) in services.iter().take(MAX_LISTED).enumerate() {
-            @if place > 0 { ", " }
+        @for (index, service) in services.iter().take(MAX_LISTED).enumerate() {
+            @if index > 0 { ", " }
             (service_link(service.name()))
         }
         @if left > 0 { " and " (left) " more" }

@@ -45,7 +45,7 @@ pub(super) fn render(ctx: &ViewContext, service: &Service) -> RenderedView {
     let mut parts = vec![
         actions(ctx, service),
         slots(ctx, service),
-        waits(ctx),
+        explanation_part(ctx),
         routed(ctx, service),
     ];
     parts.extend(containers::part(&service.spec));
@@ -76,7 +76,7 @@ fn actions(ctx: &ViewContext, service: &Service) -> Part {
         p.buttons {
             @if workload.is_none() { (edit_button(role, service.name())) }
             a.button href={ (path(&["logs"])) "?of=" (encode(service.name())) } { "Logs" }
-            (buttons(role, &ServiceChange::that_fit(service), service.name()))
+            (buttons(role, &ServiceChange::applicable(service), service.name()))
             @if workload.is_none() { (button(role, &Removal::Service, service.name())) }
         }
     };
@@ -177,10 +177,11 @@ fn rollout(ctx: &ViewContext, service: &Service) -> Part {
 }
 
 /// Renders the output of `swarmr service explain`.
-fn waits(ctx: &ViewContext) -> Part {
+fn explanation_part(ctx: &ViewContext) -> Part {
     let explanation = ctx.data.explanations.first();
-    let waits = explanation.filter(|it| !it.waiting.is_empty() || !it.rollout.is_empty());
-    let body = waits.map(|explanation| {
+    let explanation_part =
+        explanation.filter(|it| !it.waiting.is_empty() || !it.rollout.is_empty());
+    let body = explanation_part.map(|explanation| {
         // Autoscaling has its own section.
         let explanation = Explanation {
             scaling: Vec::new(),
@@ -279,13 +280,13 @@ fn revisions(ctx: &ViewContext, service: &Service) -> Part {
             strong { "Revision " (revision.revision) } " "
             (revision.cause) " " (ago(revision.created_at, ctx.now))
             @if !revision.changes.is_empty() { ": " (short_digests(&revision.changes.join(", "))) }
-            " " (way_back(ctx, service, revision))
+            " " (rollback_button(ctx, service, revision))
         }
     });
     Part::section("revisions", "Revision history", list)
 }
 
-fn way_back(ctx: &ViewContext, service: &Service, revision: &Revision) -> Markup {
+fn rollback_button(ctx: &ViewContext, service: &Service, revision: &Revision) -> Markup {
     html! {
         @if revision.current { (state(Tone::Good, "current")) }
         @else if !service.spec.is_workload() {

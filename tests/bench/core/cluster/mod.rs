@@ -37,7 +37,7 @@ const BATCH: usize = 10_000;
 #[derive(Debug)]
 pub(crate) struct Cluster {
     state: State,
-    agenda: WorkQueue,
+    work_queue: WorkQueue,
     now: Timestamp,
     size: Size,
     next_id: u128,
@@ -77,7 +77,7 @@ impl Cluster {
     fn without_services(size: Size) -> Self {
         let mut cluster = Self {
             state: State::default(),
-            agenda: WorkQueue::new_leader(),
+            work_queue: WorkQueue::new_leader(),
             now: Timestamp(1_700_000_000_000_000_000),
             size,
             next_id: 1,
@@ -161,7 +161,7 @@ impl Cluster {
         let mut placed = 0;
         let mut applying = Duration::ZERO;
         loop {
-            let changes = self.agenda.pass(&self.state, self.now).changes;
+            let changes = self.work_queue.pass(&self.state, self.now).changes;
             if changes.is_empty() {
                 return (placed, applying);
             }
@@ -176,7 +176,7 @@ impl Cluster {
     }
 
     /// Reports all desired tasks as running and all others as stopped. Returns whether any changed.
-    fn act(&mut self, services: &[ServiceId]) -> bool {
+    fn simulate_agents(&mut self, services: &[ServiceId]) -> bool {
         let mut reports = Vec::new();
         for service in services {
             for task in self.state.tasks_of(*service) {
@@ -193,18 +193,18 @@ impl Cluster {
                 }
             }
         }
-        let news = !reports.is_empty();
+        let has_reports = !reports.is_empty();
         while !reports.is_empty() {
             let rest = reports.split_off(reports.len().min(BATCH));
             self.apply(Op::Report(std::mem::replace(&mut reports, rest)));
         }
-        news
+        has_reports
     }
 
     /// Starts all tasks.
     pub(crate) fn run_all(&mut self) {
         let services: Vec<ServiceId> = self.state.services().map(|service| service.id).collect();
-        while self.act(&services) {
+        while self.simulate_agents(&services) {
             self.settle();
         }
     }
@@ -283,8 +283,8 @@ impl Cluster {
     }
 
     fn nth_node(&self, n: u64) -> NodeId {
-        let place = usize::try_from(n * 101 % self.size.nodes).unwrap_or(0);
-        self.state.nodes().nth(place).expect("a node").id
+        let index = usize::try_from(n * 101 % self.size.nodes).unwrap_or(0);
+        self.state.nodes().nth(index).expect("a node").id
     }
 
     /// Measures rescheduling the tasks of a node that goes down.
@@ -311,11 +311,11 @@ impl Cluster {
     pub(crate) fn place_one(&mut self, n: u64) -> Duration {
         let id = self.create(service(&format!("one-{n}"), 1));
         let start = Instant::now();
-        let plan = self.agenda.pass(&self.state, self.now);
+        let plan = self.work_queue.pass(&self.state, self.now);
         self.apply(Op::Plan(plan.changes));
         let time = start.elapsed();
         self.settle();
-        self.act(&[id]);
+        self.simulate_agents(&[id]);
         self.settle();
         time
     }
@@ -333,7 +333,7 @@ impl Cluster {
         });
         for _ in 0..100_000 {
             self.settle();
-            if !self.act(&[service.id]) {
+            if !self.simulate_agents(&[service.id]) {
                 self.now = self.now + Nanos::from_secs(1);
                 let rollout = self
                     .state

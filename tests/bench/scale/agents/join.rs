@@ -51,7 +51,7 @@ pub(super) async fn join(
     let connection = endpoint.connect_pinned(manager.as_str(), digest, JOIN, DIAL_DEADLINE);
     let csr_pem = key.csr()?;
     let request = codec::encode(&JoinRequest { token, csr_pem })?;
-    let grant = match codec::decode(&ask(connection.await?, request).await?)? {
+    let grant = match codec::decode(&send_request(connection.await?, request).await?)? {
         JoinReply::Granted(grant) => grant,
         refusal => bail!("agent {number} got no certificate: {refusal:?}"),
     };
@@ -74,7 +74,7 @@ pub(super) async fn join(
         description: description.clone(),
     })?;
     let connection = endpoint.connect_any_manager(manager.as_str(), ADMIT, DIAL_DEADLINE);
-    let managers = match codec::decode(&ask(connection.await?, request).await?)? {
+    let managers = match codec::decode(&send_request(connection.await?, request).await?)? {
         AdmitReply::Admitted { managers } => managers,
         refusal => bail!("agent {number} was not admitted: {refusal:?}"),
     };
@@ -87,7 +87,7 @@ pub(super) async fn join(
     })
 }
 
-async fn ask(connection: Connection, request: Vec<u8>) -> Result<Bytes> {
+async fn send_request(connection: Connection, request: Vec<u8>) -> Result<Bytes> {
     let response = call(
         &connection,
         request.into(),

@@ -57,11 +57,11 @@ pub(super) async fn run(node: Node, term: Arc<AtomicU64>, shared: Arc<Shared>) {
     let mut failed_dials = 0;
     let mut pause = RETRY_MIN;
     let mut next = None;
-    let mut silent = None::<(NodeId, Instant)>;
+    let mut unresponsive = None::<(NodeId, Instant)>;
     loop {
         let managers = &agent.node.managers;
         let rounds = (failed_dials / managers.len()).min(DIAL_STEPS_MAX);
-        let skipped = silent.filter(|(_, since)| since.elapsed() < SKIP_DURATION);
+        let skipped = unresponsive.filter(|(_, since)| since.elapsed() < SKIP_DURATION);
         let skipped = skipped.map(|(node, _)| node);
         let in_turn = managers.iter().cycle().skip(turn).take(managers.len());
         let chosen = { in_turn }.find(|it| Some(it.node) != skipped);
@@ -88,7 +88,7 @@ pub(super) async fn run(node: Node, term: Arc<AtomicU64>, shared: Arc<Shared>) {
             pause = RETRY_MIN;
         }
         if redirect.is_none() {
-            silent = Some((manager.node, Instant::now()));
+            unresponsive = Some((manager.node, Instant::now()));
         }
         next = (redirect.flatten()).filter(|it| *it != manager && skipped != Some(it.node));
         if next.is_none() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use gossipsim::{Path, Swarmr, crashes, idle_bytes, quantile, spreads};
 
-use crate::daemons::{Daemons, Measured};
+use crate::daemons::{Daemons, Measurements};
 use crate::row::{Row, milliseconds};
 
 const SECOND: u64 = 1_000_000;
@@ -15,20 +15,20 @@ const SEEDS: u64 = 20;
 
 /// The parameters of a run with real daemons.
 #[derive(Debug)]
-pub(crate) struct Real {
+pub(crate) struct RealRun {
     pub(crate) swarmr: PathBuf,
     pub(crate) nodes: u8,
     pub(crate) loss_percent: u8,
     pub(crate) kills: usize,
     /// If set, counts false alarms for this long instead.
-    pub(crate) trouble: Option<Duration>,
+    pub(crate) fault_injection: Option<Duration>,
 }
 
-impl Real {
+impl RealRun {
     pub(crate) fn run(&self, seed: u64) -> Result<Vec<Row>> {
         let mut daemons = Daemons::start(&self.swarmr, self.nodes)?;
-        if let Some(time) = self.trouble {
-            let alarms = daemons.trouble(time, seed)?;
+        if let Some(time) = self.fault_injection {
+            let alarms = daemons.fault_injection(time, seed)?;
             return Ok(vec![
                 Row::new("stops", "count", Some(alarms.stops as f64)),
                 Row::new("false_alarms", "count", Some(alarms.gossip as f64)),
@@ -36,7 +36,7 @@ impl Real {
             ]);
         }
         if self.loss_percent > 0 {
-            daemons.lose(self.loss_percent)?;
+            daemons.drop_packets(self.loss_percent)?;
         }
         let real = daemons.measure(self.kills, seed)?;
         let path = Path {
@@ -45,17 +45,17 @@ impl Real {
         };
         let delay = milliseconds(quantile(&some(&real.delays), 0.5));
         let delay = Row::new("delay_p50", "ms", delay);
-        let simulated = figures(self.simulated(&path, seed));
-        let real = figures(real);
+        let simulated = metric_rows(self.simulated(&path, seed));
+        let real = metric_rows(real);
         let pairs = real.into_iter().zip(simulated);
-        let compared = pairs.map(|(real, simulated)| real.beside("simulated", simulated.value));
+        let compared = pairs.map(|(real, simulated)| real.with_peer("simulated", simulated.value));
         Ok([delay].into_iter().chain(compared).collect())
     }
 
-    fn simulated(&self, path: &Path, seed: u64) -> Measured {
+    fn simulated(&self, path: &Path, seed: u64) -> Measurements {
         let count = usize::from(self.nodes);
         let path = || path.clone();
-        let mut all = Measured::default();
+        let mut all = Measurements::default();
         for seed in seed..seed + SEEDS {
             let found = crashes::<Swarmr>(count, path(), seed, 1, SECOND, 10 * SECOND);
             all.detections
@@ -68,12 +68,12 @@ impl Real {
     }
 }
 
-fn figures(measured: Measured) -> Vec<Row> {
+fn metric_rows(measured: Measurements) -> Vec<Row> {
     let at = |times: &[f64], share| {
         let times: Vec<_> = times.iter().map(|it| (it * 1e6) as u64).collect();
         milliseconds(quantile(&some(&times), share))
     };
-    let Measured {
+    let Measurements {
         detections,
         spreads,
         bytes_per_second,

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
-use gossipsim::Dice;
+use gossipsim::SeededRng;
 use nix::sys::signal::Signal;
 use testhosts::{Host, Hosts, Setup, eventually};
 
@@ -24,7 +24,7 @@ pub(crate) struct Daemons {
 
 /// The measurements of one cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Measured {
+pub(crate) struct Measurements {
     /// Seconds from the loss of a node until all others have declared it dead.
     pub(crate) detections: Vec<f64>,
     /// Seconds from a change until it has reached all nodes.
@@ -58,7 +58,7 @@ impl Daemons {
     }
 
     /// Drops this percentage of every host's incoming packets.
-    pub(crate) fn lose(&self, percent: u8) -> Result<()> {
+    pub(crate) fn drop_packets(&self, percent: u8) -> Result<()> {
         let rule = format!(
             "nft add table inet lossy; \
              nft add chain inet lossy input '{{ type filter hook input priority -400; }}'; \
@@ -68,17 +68,17 @@ impl Daemons {
         self.hosts.each(run).map(drop)
     }
 
-    pub(crate) fn measure(&mut self, kills: usize, seed: u64) -> Result<Measured> {
+    pub(crate) fn measure(&mut self, kills: usize, seed: u64) -> Result<Measurements> {
         thread::sleep(Duration::from_secs(10));
         let bytes_per_second = self.idle(Duration::from_secs(30))?;
         let delays = Delays::between(&self.hosts[0], &self.hosts[1])?;
         let spreads = self.changes(Duration::from_secs(60))?;
-        let mut dice = Dice::new(seed);
+        let mut rng = SeededRng::new(seed);
         let mut detections = Vec::new();
         for _ in 0..kills {
-            detections.push(self.kill(&mut dice)?);
+            detections.push(self.kill(&mut rng)?);
         }
-        Ok(Measured {
+        Ok(Measurements {
             detections,
             spreads,
             bytes_per_second,
@@ -88,10 +88,10 @@ impl Daemons {
 
     /// Measures the gossip bytes per second that an idle node sends, including IP and UDP headers.
     fn idle(&mut self, time: Duration) -> Result<f64> {
-        self.news()?;
+        self.new_events()?;
         thread::sleep(time);
         let mut rates = Vec::new();
-        for journal in self.news()? {
+        for journal in self.new_events()? {
             let sent: Vec<(f64, f64)> = journal
                 .iter()
                 .filter_map(|(at, output)| match output {
@@ -119,17 +119,17 @@ impl Daemons {
         self.swarmr("service rm fleeting")?;
         thread::sleep(Duration::from_secs(12));
         let mut output = BTreeMap::new();
-        let mut heard: BTreeMap<String, Vec<f64>> = BTreeMap::new();
-        for (at, news) in self.news()?.into_iter().flatten() {
-            match news {
-                JournalEvent::Says(task) => drop(output.insert(task, at)),
-                JournalEvent::Heard(task) => heard.entry(task).or_default().push(at),
+        let mut received: BTreeMap<String, Vec<f64>> = BTreeMap::new();
+        for (at, new_events) in self.new_events()?.into_iter().flatten() {
+            match new_events {
+                JournalEvent::Published(task) => drop(output.insert(task, at)),
+                JournalEvent::Received(task) => received.entry(task).or_default().push(at),
                 _ => {}
             }
         }
         let others = self.journals.len() - 1;
         let spread = |(task, at): (&String, &f64)| {
-            let times = heard.get(task)?;
+            let times = received.get(task)?;
             let times = times.iter().map(|it| between(*at, *it));
             (times.len() >= others).then(|| times.fold(0.0, f64::max))
         };
@@ -143,11 +143,11 @@ impl Daemons {
     }
 
     /// Powers a worker off, measures how long all nodes take to notice, and powers it on again.
-    fn kill(&mut self, dice: &mut Dice) -> Result<f64> {
+    fn kill(&mut self, rng: &mut SeededRng) -> Result<f64> {
         let workers = self.journals.len() - MANAGERS;
-        let victim = MANAGERS + dice.below(workers as u64) as usize;
-        thread::sleep(Duration::from_millis(dice.below(500)));
-        self.news()?;
+        let victim = MANAGERS + rng.below(workers as u64) as usize;
+        thread::sleep(Duration::from_millis(rng.below(500)));
+        self.new_events()?;
         let begin = time_of_day()?;
         let host = &self.hosts[victim];
         host.power_off()?;
@@ -161,7 +161,7 @@ impl Daemons {
                 host.name()
             );
             thread::sleep(Duration::from_millis(100));
-            for (at, output) in news(&mut self.journals)?.into_iter().flatten() {
+            for (at, output) in new_events(&mut self.journals)?.into_iter().flatten() {
                 if let JournalEvent::Dead(node) = output {
                     found.entry(node).or_default().push(between(begin, at));
                 }
@@ -169,7 +169,7 @@ impl Daemons {
         }
         let times = found.into_values().max_by_key(Vec::len).unwrap_or_default();
         host.power_on()?;
-        host.start_daemon_alone(&["--log-level", LEVELS])?;
+        host.start_fake_daemon(&["--log-level", LEVELS])?;
         ready(&self.hosts)?;
         // Wait until new neighbours' kernels have been probed twice.
         thread::sleep(Duration::from_secs(4));
@@ -183,24 +183,24 @@ impl Daemons {
 
     /// Counts false alarms while daemons are paused in turn for two seconds each, with 20% packet
     /// loss.
-    pub(crate) fn trouble(&mut self, time: Duration, seed: u64) -> Result<Alarms> {
-        self.lose(20)?;
-        self.news()?;
+    pub(crate) fn fault_injection(&mut self, time: Duration, seed: u64) -> Result<Alarms> {
+        self.drop_packets(20)?;
+        self.new_events()?;
         let mut alarms = Alarms::default();
-        let mut dice = Dice::new(seed);
+        let mut rng = SeededRng::new(seed);
         let begin = Instant::now();
-        let mut told = Instant::now();
+        let mut last_report = Instant::now();
         while begin.elapsed() < time {
-            let host = &self.hosts[dice.below(self.journals.len() as u64) as usize];
+            let host = &self.hosts[rng.below(self.journals.len() as u64) as usize];
             let daemon = host.daemon().context("no daemon runs")?;
             daemon.signal(Signal::SIGSTOP);
             thread::sleep(Duration::from_secs(2));
             daemon.signal(Signal::SIGCONT);
             alarms.stops += 1;
-            thread::sleep(Duration::from_millis(dice.below(4_000)));
+            thread::sleep(Duration::from_millis(rng.below(4_000)));
             self.count(&mut alarms)?;
-            if told.elapsed() >= Duration::from_secs(300) {
-                told = Instant::now();
+            if last_report.elapsed() >= Duration::from_secs(300) {
+                last_report = Instant::now();
                 eprintln!("after {} s: {alarms:?}", begin.elapsed().as_secs());
             }
         }
@@ -210,8 +210,8 @@ impl Daemons {
     }
 
     fn count(&mut self, alarms: &mut Alarms) -> Result<()> {
-        for (by, news) in self.news()?.into_iter().enumerate() {
-            for (at, output) in news {
+        for (by, new_events) in self.new_events()?.into_iter().enumerate() {
+            for (at, output) in new_events {
                 match output {
                     JournalEvent::Dead(_) => alarms.gossip += 1,
                     JournalEvent::Down(_) => alarms.down += 1,
@@ -223,25 +223,25 @@ impl Daemons {
         Ok(())
     }
 
-    fn news(&mut self) -> Result<Vec<Vec<(f64, JournalEvent)>>> {
-        news(&mut self.journals)
+    fn new_events(&mut self) -> Result<Vec<Vec<(f64, JournalEvent)>>> {
+        new_events(&mut self.journals)
     }
 
-    fn swarmr(&self, words: &str) -> Result<String> {
-        swarmr(&self.hosts[0], words)
+    fn swarmr(&self, args: &str) -> Result<String> {
+        swarmr(&self.hosts[0], args)
     }
 }
 
-fn news(journals: &mut [Journal]) -> Result<Vec<Vec<(f64, JournalEvent)>>> {
+fn new_events(journals: &mut [Journal]) -> Result<Vec<Vec<(f64, JournalEvent)>>> {
     let pairs = |journal: &mut Journal| {
-        let news = journal.news()?.into_iter();
-        Ok(news.map(|entry| (entry.at, entry.said)).collect())
+        let new_events = journal.new_events()?.into_iter();
+        Ok(new_events.map(|entry| (entry.at, entry.said)).collect())
     };
     journals.iter_mut().map(pairs).collect()
 }
 
 fn form(hosts: &Hosts) -> Result<()> {
-    hosts.each(|host| host.start_daemon_alone(&["--log-level", LEVELS]))?;
+    hosts.each(|host| host.start_fake_daemon(&["--log-level", LEVELS]))?;
     let first = &hosts[0];
     let address = first.address();
     swarmr(first, &format!("init --advertise-addr {address}"))?;
@@ -275,9 +275,9 @@ fn ready(hosts: &Hosts) -> Result<()> {
     })
 }
 
-fn swarmr(host: &Host, words: &str) -> Result<String> {
-    let words: Vec<&str> = words.split_whitespace().collect();
-    host.swarmr(&words)?.ok()
+fn swarmr(host: &Host, args: &str) -> Result<String> {
+    let args: Vec<&str> = args.split_whitespace().collect();
+    host.swarmr(&args)?.ok()
 }
 
 fn time_of_day() -> Result<f64> {

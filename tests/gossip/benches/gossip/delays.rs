@@ -11,14 +11,14 @@ use anyhow::{Result, anyhow};
 use testhosts::Host;
 
 const PORT: u16 = 7_007;
-const BETWEEN: Duration = Duration::from_millis(15);
+const PING_INTERVAL: Duration = Duration::from_millis(15);
 const WAIT_LIMIT: Duration = Duration::from_millis(500);
 
 /// A measurement that runs until `take` is called.
 pub(crate) struct Delays {
     over: Arc<AtomicBool>,
     echo: JoinHandle<Result<Vec<u64>>>,
-    ask: JoinHandle<Result<Vec<u64>>>,
+    ping: JoinHandle<Result<Vec<u64>>>,
 }
 
 impl Delays {
@@ -33,7 +33,7 @@ impl Delays {
         };
         Ok(Self {
             echo: on(other, echo)?,
-            ask: on(one, ask)?,
+            ping: on(one, ping)?,
             over,
         })
     }
@@ -43,7 +43,7 @@ impl Delays {
         self.over.store(true, Ordering::SeqCst);
         let ended = |thread: JoinHandle<_>| thread.join().map_err(|_| anyhow!("panicked"))?;
         ended(self.echo)?;
-        ended(self.ask)
+        ended(self.ping)
     }
 }
 
@@ -59,7 +59,7 @@ fn echo(here: SocketAddr, over: &AtomicBool) -> Result<Vec<u64>> {
     Ok(Vec::new())
 }
 
-fn ask(server: SocketAddr, over: &AtomicBool) -> Result<Vec<u64>> {
+fn ping(server: SocketAddr, over: &AtomicBool) -> Result<Vec<u64>> {
     let socket = UdpSocket::bind("0.0.0.0:0")?;
     socket.set_read_timeout(Some(WAIT_LIMIT))?;
     let mut delays = Vec::new();
@@ -67,7 +67,7 @@ fn ask(server: SocketAddr, over: &AtomicBool) -> Result<Vec<u64>> {
         if over.load(Ordering::SeqCst) {
             break;
         }
-        thread::sleep(BETWEEN);
+        thread::sleep(PING_INTERVAL);
         let begin = Instant::now();
         let mut answer = [0; 8];
         // The echo server may not be listening yet.

@@ -26,9 +26,9 @@ pub(crate) enum JournalEvent {
     Dead(String),
     Alive(String),
     /// This node announced a change to one of its tasks.
-    Says(String),
+    Published(String),
     /// This node received a change to another node's task.
-    Heard(String),
+    Received(String),
     /// Cumulative traffic counters.
     Sent {
         packets: u64,
@@ -56,16 +56,16 @@ impl Journal {
     }
 
     /// Returns the entries logged since the last call.
-    pub(crate) fn news(&mut self) -> Result<Vec<Entry>> {
+    pub(crate) fn new_events(&mut self) -> Result<Vec<Entry>> {
         let mut file = File::open(&self.path).with_context(|| self.path.display().to_string())?;
         file.seek(SeekFrom::Start(self.read))?;
         let mut bytes = Vec::new();
         self.read += file.read_to_end(&mut bytes)? as u64;
         self.rest.push_str(&String::from_utf8_lossy(&bytes));
         let whole = self.rest.rfind('\n').map_or(0, |end| end + 1);
-        let news = self.rest[..whole].lines().filter_map(entry).collect();
+        let new_events = self.rest[..whole].lines().filter_map(entry).collect();
         self.rest.drain(..whole);
-        Ok(news)
+        Ok(new_events)
     }
 }
 
@@ -83,7 +83,7 @@ fn entry(line: &str) -> Option<Entry> {
 
 fn event(text: &str) -> Option<JournalEvent> {
     if let Some((_, task)) = text.split_once("gossip published task=TaskId(") {
-        return Some(JournalEvent::Says(word(task)));
+        return Some(JournalEvent::Published(word(task)));
     }
     let (_, event) = text.split_once("gossip event=")?;
     let (kind, about) = event.split_once(['(', ' '])?;
@@ -91,7 +91,7 @@ fn event(text: &str) -> Option<JournalEvent> {
         "Suspect" => Some(JournalEvent::Suspect(word(about))),
         "Alive" => Some(JournalEvent::Alive(word(about))),
         "Dead" => Some(JournalEvent::Dead(word(about.split_once("node: ")?.1))),
-        "Changed" => Some(JournalEvent::Heard(word(
+        "Changed" => Some(JournalEvent::Received(word(
             about.split_once("Set(Task(TaskId(")?.1,
         ))),
         _ => None,

@@ -14,10 +14,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use gossipsim::{
-    Endpoints, Kind, Memberlist, Stops, Swarmr, crashes, idle_bytes, quantile, spreads, watch,
+    Endpoints, Memberlist, Pauses, Protocol, Swarmr, crashes, false_alarms, idle_bytes, quantile,
+    spreads,
 };
 
-use compare::Real;
+use compare::RealRun;
 use row::{Row, milliseconds};
 
 const SECOND: u64 = 1_000_000;
@@ -33,20 +34,20 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<()> {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let json = words.iter().any(|word| word == "--json");
-    let seed = number(&words, "--seed")?.unwrap_or(1);
-    let rows = match number(&words, "--real")? {
-        Some(nodes) => Real {
-            swarmr: compare::program(after(&words, "--swarmr"))?,
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let json = args.iter().any(|arg| arg == "--json");
+    let seed = number(&args, "--seed")?.unwrap_or(1);
+    let rows = match number(&args, "--real")? {
+        Some(nodes) => RealRun {
+            swarmr: compare::program(after(&args, "--swarmr"))?,
             nodes,
-            loss_percent: number(&words, "--loss")?.unwrap_or(1),
-            kills: number(&words, "--kills")?.unwrap_or(10),
-            trouble: number(&words, "--trouble")?.map(Duration::from_secs),
+            loss_percent: number(&args, "--loss")?.unwrap_or(1),
+            kills: number(&args, "--kills")?.unwrap_or(10),
+            fault_injection: number(&args, "--trouble")?.map(Duration::from_secs),
         }
         .run(seed)?,
         None => {
-            let mut rows = simulated(seed, number(&words, "--scale")?.unwrap_or(1));
+            let mut rows = simulated(seed, number(&args, "--scale")?.unwrap_or(1));
             rows.extend(handshake()?);
             rows
         }
@@ -55,13 +56,13 @@ fn run() -> Result<()> {
     Ok(())
 }
 
-fn after<'a>(words: &'a [String], option: &str) -> Option<&'a String> {
-    let at = words.iter().position(|it| it == option)?;
-    words.get(at + 1)
+fn after<'a>(args: &'a [String], option: &str) -> Option<&'a String> {
+    let at = args.iter().position(|it| it == option)?;
+    args.get(at + 1)
 }
 
-fn number<T: FromStr>(words: &[String], option: &str) -> Result<Option<T>> {
-    let number = after(words, option).map(|it| it.parse().ok());
+fn number<T: FromStr>(args: &[String], option: &str) -> Result<Option<T>> {
+    let number = after(args, option).map(|it| it.parse().ok());
     number
         .map(|it| it.with_context(|| format!("{option} takes a number")))
         .transpose()
@@ -69,11 +70,11 @@ fn number<T: FromStr>(words: &[String], option: &str) -> Result<Option<T>> {
 
 fn simulated(seed: u64, scale: usize) -> Vec<Row> {
     let began = Instant::now();
-    let own = arm::<Swarmr>(seed, scale, 8 * SECOND, &began);
-    let peer = arm::<Memberlist>(seed, scale, 60 * SECOND, &began);
+    let own = run_scenarios::<Swarmr>(seed, scale, 8 * SECOND, &began);
+    let peer = run_scenarios::<Memberlist>(seed, scale, 60 * SECOND, &began);
     let pairs = own.into_iter().zip(peer);
     pairs
-        .map(|(own, peer)| own.beside("memberlist", peer.value))
+        .map(|(own, peer)| own.with_peer("memberlist", peer.value))
         .collect()
 }
 
@@ -83,7 +84,7 @@ async fn handshake() -> Result<[Row; 3]> {
     let mut endpoints = Endpoints::open()?;
     let bytes = endpoints.bytes().await?;
     let round_trips = endpoints.round_trips(Duration::from_millis(50)).await?;
-    let time = endpoints.processor_time(200).await?;
+    let time = endpoints.cpu_time(200).await?;
     let time = time.as_secs_f64() * 1_000_000.0;
     Ok([
         Row::new("handshake_bytes", "B", Some((bytes[0] + bytes[1]) as f64)),
@@ -92,7 +93,12 @@ async fn handshake() -> Result<[Row; 3]> {
     ])
 }
 
-fn arm<M: Kind>(seed: u64, scale: usize, time_limit: u64, began: &Instant) -> Vec<Row> {
+fn run_scenarios<M: Protocol>(
+    seed: u64,
+    scale: usize,
+    time_limit: u64,
+    began: &Instant,
+) -> Vec<Row> {
     let large = 5_000 / scale;
     let small = 1_000 / scale;
     let note = |what: &str| eprintln!("{:>4} s  {what}", began.elapsed().as_secs());
@@ -126,7 +132,7 @@ fn arm<M: Kind>(seed: u64, scale: usize, time_limit: u64, began: &Instant) -> Ve
     for (loss, stopped) in [(0.0, 0.0), (0.05, 0.0), (0.2, 0.0), (0.0, 0.1), (0.05, 0.1)] {
         // Paused nodes cause so much gossip that these runs are slow to simulate.
         let seconds = if stopped > 0.0 { 20 } else { 120 };
-        let raised = watch::<M>(small, loss, Stops::of_share(stopped), seed, seconds);
+        let raised = false_alarms::<M>(small, loss, Pauses::of_share(stopped), seed, seconds);
         note(&format!("{raised} at {loss} loss, {stopped} stopped"));
         alarms += raised;
     }

@@ -18,7 +18,7 @@ impl Row {
         }
     }
 
-    pub(crate) fn beside(self, peer: &'static str, value: Option<f64>) -> Self {
+    pub(crate) fn with_peer(self, peer: &'static str, value: Option<f64>) -> Self {
         Self {
             peer: Some((peer, value)),
             ..self

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use crate::machine::Packet;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Known {
+pub(super) struct MemberInfo {
     pub(super) incarnation: u32,
     pub(super) state: State,
     pub(super) since: u64,
@@ -19,7 +19,7 @@ pub(super) enum State {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct News {
+pub(super) struct Update {
     pub(super) about: usize,
     pub(super) state: State,
     pub(super) incarnation: u32,
@@ -27,7 +27,7 @@ pub(super) struct News {
 }
 
 #[derive(Debug)]
-pub struct Parcel {
+pub struct CompoundMessage {
     pub(super) parts: Vec<Part>,
     pub(super) reliable: bool,
 }
@@ -38,11 +38,11 @@ pub(super) enum Part {
     Ack(u32),
     Nack(u32),
     Indirect(usize, u32),
-    News(News),
-    State(Rc<Vec<Known>>, bool),
+    Update(Update),
+    State(Rc<Vec<MemberInfo>>, bool),
 }
 
-impl Packet for Parcel {
+impl Packet for CompoundMessage {
     fn bytes(&self) -> usize {
         let parts = self.parts.iter().map(Part::bytes).sum::<usize>();
         parts + 3 * (self.parts.len() - 1)
@@ -60,8 +60,8 @@ impl Part {
             Self::Ack(_) => 20,
             Self::Nack(_) => 12,
             Self::Indirect(..) => 110,
-            Self::News(news) if news.state == State::Alive => 90,
-            Self::News(_) => 75,
+            Self::Update(update) if update.state == State::Alive => 90,
+            Self::Update(_) => 75,
             Self::State(known, _) => 100 * known.len(),
         }
     }

@@ -8,9 +8,9 @@ mod probe;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use self::message::{Known, News, Parcel, Part, State};
-use crate::dice::{Dice, mix};
-use crate::machine::{Act, Machine};
+use self::message::{CompoundMessage, MemberInfo, Part, State, Update};
+use crate::dice::{SeededRng, mix};
+use crate::machine::{Action, Machine};
 use crate::world::{Network, World};
 
 const PROBE: u64 = 1_000_000;
@@ -32,8 +32,8 @@ const PACKET: usize = 1_400;
 #[derive(Debug)]
 pub struct Memberlist {
     me: usize,
-    dice: Dice,
-    known: Vec<Known>,
+    dice: SeededRng,
+    known: Vec<MemberInfo>,
     suspicions: BTreeMap<usize, Suspicion>,
     queue: Vec<Broadcast>,
     health: u64,
@@ -56,7 +56,7 @@ struct Suspicion {
 
 #[derive(Debug)]
 struct Broadcast {
-    news: News,
+    update: Update,
     sent: u32,
 }
 
@@ -66,15 +66,15 @@ struct Probe {
     number: u32,
     indirect_at: u64,
     end: u64,
-    asked: bool,
+    indirect_sent: bool,
     expected_nacks: u32,
     nacks: u32,
 }
 
 impl Memberlist {
     pub fn start(me: usize, count: usize, seed: u64) -> Self {
-        let mut dice = Dice::new(mix(seed ^ mix(me as u64)));
-        let known = Known {
+        let mut dice = SeededRng::new(mix(seed ^ mix(me as u64)));
+        let known = MemberInfo {
             incarnation: 1,
             state: State::Alive,
             since: 0,
@@ -98,20 +98,20 @@ impl Memberlist {
     }
 
     /// Creates a cluster in its steady state.
-    pub fn settled(count: usize, network: Network, seed: u64) -> World<Self> {
+    pub fn steady_cluster(count: usize, network: Network, seed: u64) -> World<Self> {
         let start = |node| Self::start(node, count, seed);
         let mut world = World::new((0..count).map(start).collect(), network, seed);
         world.run_for(2_000_000);
         world
     }
 
-    fn send(&mut self, to: usize, part: Part, acts: &mut Vec<Act<Parcel>>) {
+    fn send(&mut self, to: usize, part: Part, actions: &mut Vec<Action<CompoundMessage>>) {
         let mut parts = vec![part];
         self.add_broadcasts(&mut parts);
         let reliable = false;
-        acts.push(Act::Send {
+        actions.push(Action::Send {
             to,
-            packet: Parcel { parts, reliable },
+            packet: CompoundMessage { parts, reliable },
         });
     }
 
@@ -122,14 +122,14 @@ impl Memberlist {
         }
         let nodes = self.known.len() as f64;
         let limit = (RETRANSMIT_MULT * (nodes + 1.0).log10().ceil()) as u32;
-        let mut room = PACKET.saturating_sub(parts.iter().map(Part::bytes).sum());
+        let mut remaining = PACKET.saturating_sub(parts.iter().map(Part::bytes).sum());
         self.queue.sort_by_key(|it| it.sent);
         for broadcast in &mut self.queue {
-            let part = Part::News(broadcast.news);
-            if part.bytes() + 3 > room {
+            let part = Part::Update(broadcast.update);
+            if part.bytes() + 3 > remaining {
                 break;
             }
-            room -= part.bytes() + 3;
+            remaining -= part.bytes() + 3;
             broadcast.sent += 1;
             parts.push(part);
         }
@@ -143,12 +143,12 @@ impl Memberlist {
         }
     }
 
-    fn broadcast(&mut self, news: News) {
-        self.queue.retain(|it| it.news.about != news.about);
-        self.queue.push(Broadcast { news, sent: 0 });
+    fn broadcast(&mut self, update: Update) {
+        self.queue.retain(|it| it.update.about != update.about);
+        self.queue.push(Broadcast { update, sent: 0 });
     }
 
-    fn random(&mut self, count: usize, wanted: impl Fn(&Known) -> bool) -> Vec<usize> {
+    fn random(&mut self, count: usize, is_eligible: impl Fn(&MemberInfo) -> bool) -> Vec<usize> {
         let nodes = self.known.len();
         let mut chosen = Vec::new();
         for _ in 0..3 * nodes.min(100) {
@@ -156,18 +156,18 @@ impl Memberlist {
                 break;
             }
             let node = self.dice.below(nodes as u64) as usize;
-            if node != self.me && wanted(&self.known[node]) && !chosen.contains(&node) {
+            if node != self.me && is_eligible(&self.known[node]) && !chosen.contains(&node) {
                 chosen.push(node);
             }
         }
         chosen
     }
 
-    fn exchange(&mut self, to: usize, answer: bool, acts: &mut Vec<Act<Parcel>>) {
+    fn exchange(&mut self, to: usize, answer: bool, actions: &mut Vec<Action<CompoundMessage>>) {
         let state = Part::State(Rc::new(self.known.clone()), answer);
-        acts.push(Act::Send {
+        actions.push(Action::Send {
             to,
-            packet: Parcel {
+            packet: CompoundMessage {
                 parts: vec![state],
                 reliable: true,
             },
@@ -176,27 +176,33 @@ impl Memberlist {
 }
 
 impl Machine for Memberlist {
-    type Packet = Parcel;
+    type Packet = CompoundMessage;
 
-    fn receive(&mut self, now: u64, from: usize, packet: Parcel, acts: &mut Vec<Act<Parcel>>) {
+    fn receive(
+        &mut self,
+        now: u64,
+        from: usize,
+        packet: CompoundMessage,
+        actions: &mut Vec<Action<CompoundMessage>>,
+    ) {
         self.tick_after(now);
         let reliable = packet.reliable;
         for part in packet.parts {
             match part {
-                Part::Ping(number) if reliable => acts.push(Act::Send {
+                Part::Ping(number) if reliable => actions.push(Action::Send {
                     to: from,
-                    packet: Parcel {
+                    packet: CompoundMessage {
                         parts: vec![Part::Ack(number)],
                         reliable,
                     },
                 }),
-                Part::Ping(number) => self.send(from, Part::Ack(number), acts),
+                Part::Ping(number) => self.send(from, Part::Ack(number), actions),
                 Part::Ack(number) => {
                     if self.probe.as_ref().is_some_and(|it| it.number == number) {
                         self.probe = None;
                         self.health = self.health.saturating_sub(1);
-                    } else if let Some((asker, their, _)) = self.relays.remove(&number) {
-                        self.send(asker, Part::Ack(their), acts);
+                    } else if let Some((requester, their, _)) = self.relays.remove(&number) {
+                        self.send(requester, Part::Ack(their), actions);
                     }
                 }
                 Part::Nack(number) => {
@@ -209,31 +215,31 @@ impl Machine for Memberlist {
                     let mine = self.number;
                     let end = now + NACK;
                     self.relays.insert(mine, (from, number, end));
-                    self.send(target, Part::Ping(mine), acts);
+                    self.send(target, Part::Ping(mine), actions);
                 }
-                Part::News(news) => self.believe(now, news, acts),
+                Part::Update(update) => self.apply_update(now, update, actions),
                 Part::State(theirs, answer) => {
                     if !answer {
-                        self.exchange(from, true, acts);
+                        self.exchange(from, true, actions);
                     }
-                    self.merge(now, from, &theirs, acts);
+                    self.merge(now, from, &theirs, actions);
                 }
             }
         }
     }
 
-    fn kernel_answered(&mut self, _: u64, _: usize, _: &mut Vec<Act<Parcel>>) {}
+    fn kernel_answered(&mut self, _: u64, _: usize, _: &mut Vec<Action<CompoundMessage>>) {}
 
-    fn wake(&mut self, now: u64, acts: &mut Vec<Act<Parcel>>) {
+    fn wake(&mut self, now: u64, actions: &mut Vec<Action<CompoundMessage>>) {
         if let Some(probe) = &self.probe {
             if now >= probe.end {
-                self.probe_failed(now, acts);
-            } else if now >= probe.indirect_at && !probe.asked {
-                self.ask_others(acts);
+                self.probe_failed(now, actions);
+            } else if now >= probe.indirect_at && !probe.indirect_sent {
+                self.probe_indirectly(actions);
             }
         }
         if now >= self.next_probe {
-            self.start_probe(now, acts);
+            self.start_probe(now, actions);
         }
         let late = |(_, _, end): &(usize, u32, u64)| *end <= now;
         let due: Vec<u32> = self
@@ -243,8 +249,8 @@ impl Machine for Memberlist {
             .map(|(number, _)| *number)
             .collect();
         for number in due {
-            if let Some((asker, their, _)) = self.relays.remove(&number) {
-                self.send(asker, Part::Nack(their), acts);
+            if let Some((requester, their, _)) = self.relays.remove(&number) {
+                self.send(requester, Part::Nack(their), actions);
             }
         }
         let ended: Vec<usize> = self
@@ -254,13 +260,13 @@ impl Machine for Memberlist {
             .map(|(about, _)| *about)
             .collect();
         for about in ended {
-            let news = News {
+            let update = Update {
                 about,
                 state: State::Dead,
                 incarnation: self.known[about].incarnation,
                 from: self.me,
             };
-            self.believe(now, news, acts);
+            self.apply_update(now, update, actions);
         }
         if now >= self.next_gossip {
             // Ticks with an empty queue have no effect, so they are skipped.
@@ -268,15 +274,15 @@ impl Machine for Memberlist {
             self.next_gossip += (missed + 1) * GOSSIP;
             if !self.queue.is_empty() {
                 let recent =
-                    |it: &Known| it.state != State::Dead || now - it.since < GOSSIP_TO_DEAD;
+                    |it: &MemberInfo| it.state != State::Dead || now - it.since < GOSSIP_TO_DEAD;
                 for to in self.random(GOSSIP_NODES, recent) {
                     let mut parts = Vec::new();
                     self.add_broadcasts(&mut parts);
                     if !parts.is_empty() {
                         let reliable = false;
-                        acts.push(Act::Send {
+                        actions.push(Action::Send {
                             to,
-                            packet: Parcel { parts, reliable },
+                            packet: CompoundMessage { parts, reliable },
                         });
                     }
                 }
@@ -285,17 +291,20 @@ impl Machine for Memberlist {
         if now >= self.next_push_pull {
             self.next_push_pull = now + push_pull(self.known.len());
             for to in self.random(1, |it| it.state == State::Alive) {
-                self.exchange(to, false, acts);
+                self.exchange(to, false, actions);
             }
         }
     }
 
     fn wake_at(&self) -> u64 {
         let probe = self.probe.as_ref();
-        let probe = probe.map_or(
-            u64::MAX,
-            |it| if it.asked { it.end } else { it.indirect_at },
-        );
+        let probe = probe.map_or(u64::MAX, |it| {
+            if it.indirect_sent {
+                it.end
+            } else {
+                it.indirect_at
+            }
+        });
         let relay = self.relays.values().map(|it| it.2).min();
         let suspicion = self.suspicions.values().map(|it| it.end).min();
         let gossip = if self.queue.is_empty() {
@@ -316,10 +325,10 @@ impl Machine for Memberlist {
         .unwrap_or(u64::MAX)
     }
 
-    fn change(&mut self, now: u64, _: &mut Vec<Act<Parcel>>) {
+    fn change(&mut self, now: u64, _: &mut Vec<Action<CompoundMessage>>) {
         self.tick_after(now);
         let next = self.known[self.me].incarnation + 1;
-        self.say_alive(next);
+        self.broadcast_alive(next);
     }
 }
 

@@ -1,11 +1,11 @@
 //! Probes one member after another: first directly, then indirectly through others.
 
-use super::message::{News, Parcel, Part, State};
+use super::message::{CompoundMessage, Part, State, Update};
 use super::{HEALTH_MAX, INDIRECT, Memberlist, PROBE, PROBE_TIMEOUT, Probe};
-use crate::machine::Act;
+use crate::machine::Action;
 
 impl Memberlist {
-    pub(super) fn start_probe(&mut self, now: u64, acts: &mut Vec<Act<Parcel>>) {
+    pub(super) fn start_probe(&mut self, now: u64, actions: &mut Vec<Action<CompoundMessage>>) {
         let scale = self.health + 1;
         self.next_probe = now + PROBE * scale;
         for _ in 0..self.known.len() {
@@ -29,17 +29,17 @@ impl Memberlist {
                 number,
                 indirect_at: now + PROBE_TIMEOUT,
                 end: now + PROBE * scale,
-                asked: false,
+                indirect_sent: false,
                 expected_nacks: 0,
                 nacks: 0,
             });
-            return self.send(target, Part::Ping(number), acts);
+            return self.send(target, Part::Ping(number), actions);
         }
     }
 
-    pub(super) fn ask_others(&mut self, acts: &mut Vec<Act<Parcel>>) {
+    pub(super) fn probe_indirectly(&mut self, actions: &mut Vec<Action<CompoundMessage>>) {
         let Some(probe) = &mut self.probe else { return };
-        probe.asked = true;
+        probe.indirect_sent = true;
         let target = probe.target;
         let number = probe.number;
         let helpers = self.random(INDIRECT, |it| it.state == State::Alive);
@@ -48,19 +48,19 @@ impl Memberlist {
             probe.expected_nacks = helpers.len() as u32;
         }
         for helper in helpers {
-            self.send(helper, Part::Indirect(target, number), acts);
+            self.send(helper, Part::Indirect(target, number), actions);
         }
         // Also send the fallback ping over TCP.
-        acts.push(Act::Send {
+        actions.push(Action::Send {
             to: target,
-            packet: Parcel {
+            packet: CompoundMessage {
                 parts: vec![Part::Ping(number)],
                 reliable: true,
             },
         });
     }
 
-    pub(super) fn probe_failed(&mut self, now: u64, acts: &mut Vec<Act<Parcel>>) {
+    pub(super) fn probe_failed(&mut self, now: u64, actions: &mut Vec<Action<CompoundMessage>>) {
         let Some(probe) = self.probe.take() else {
             return;
         };
@@ -68,12 +68,12 @@ impl Memberlist {
         let worse = if probe.expected_nacks > 0 { missing } else { 1 };
         self.health = (self.health + u64::from(worse)).min(HEALTH_MAX - 1);
         let incarnation = self.known[probe.target].incarnation;
-        let news = News {
+        let update = Update {
             about: probe.target,
             state: State::Suspect,
             incarnation,
             from: self.me,
         };
-        self.believe(now, news, acts);
+        self.apply_update(now, update, actions);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use history::{Act, Operation};
+use history::{Action, Operation};
 
 /// The parameters of a generated history.
 #[derive(Debug, Clone, Copy)]
@@ -21,9 +21,9 @@ pub(crate) struct Setting {
 #[derive(Debug, Clone, Copy, Default)]
 struct Client {
     /// The position in the history of the client's pending operation.
-    asks: Option<usize>,
-    has_answer: bool,
-    saw: Option<u64>,
+    pending: Option<usize>,
+    has_response: bool,
+    last_read: Option<u64>,
 }
 
 /// Generates a history. Each number on the tape selects a client and advances it: it sends a
@@ -32,82 +32,87 @@ pub(crate) fn made(setting: Setting, tape: &[u32]) -> Vec<Operation> {
     let mut register = None;
     let mut clients: BTreeMap<u64, Client> = BTreeMap::new();
     let mut history: Vec<Operation> = Vec::new();
-    let mut astray: Vec<usize> = Vec::new();
+    let mut lost_requests: Vec<usize> = Vec::new();
     for (time, number) in (1..).zip(tape) {
-        let mut dice = Dice(u64::from(*number));
-        let turn = dice.below(setting.clients);
+        let mut dice = Digits(u64::from(*number));
+        let client_id = dice.below(setting.clients);
         let is_lost = dice.below(setting.lost) == 0;
-        let client = clients.entry(turn).or_default();
-        match client.asks {
+        let client = clients.entry(client_id).or_default();
+        match client.pending {
             None => {
-                client.asks = Some(history.len());
-                client.has_answer = false;
+                client.pending = Some(history.len());
+                client.has_response = false;
                 history.push(Operation {
-                    client: turn,
+                    client: client_id,
                     began: time,
                     ended: None,
-                    act: asked(setting, time, client.saw, &mut dice),
+                    act: random_request(setting, time, client.last_read, &mut dice),
                 });
             }
-            Some(place) if is_lost => {
-                client.asks = None;
-                if !client.has_answer {
-                    astray.push(place);
+            Some(position) if is_lost => {
+                client.pending = None;
+                if !client.has_response {
+                    lost_requests.push(position);
                 }
             }
-            Some(place) if client.has_answer => {
-                client.asks = None;
-                history[place].ended = Some(time);
-                if let Act::Read(value) = history[place].act {
-                    client.saw = value;
+            Some(position) if client.has_response => {
+                client.pending = None;
+                history[position].ended = Some(time);
+                if let Action::Read(value) = history[position].act {
+                    client.last_read = value;
                 }
             }
-            Some(place) => {
-                client.has_answer = true;
-                history[place].act = take_effect(&mut register, history[place].act);
+            Some(position) => {
+                client.has_response = true;
+                history[position].act = take_effect(&mut register, history[position].act);
             }
         }
         // A lost request may take effect long after its client timed out.
         if dice.below(4) == 0
-            && let Some(place) = astray.pop()
+            && let Some(position) = lost_requests.pop()
         {
-            take_effect(&mut register, history[place].act);
+            take_effect(&mut register, history[position].act);
         }
     }
     history
 }
 
-fn asked(setting: Setting, time: u64, saw: Option<u64>, dice: &mut Dice) -> Act {
+fn random_request(
+    setting: Setting,
+    time: u64,
+    last_read: Option<u64>,
+    dice: &mut Digits,
+) -> Action {
     let value = if setting.distinct {
         time
     } else {
         dice.below(3)
     };
-    match (dice.below(2), saw) {
-        (0, _) => Act::Read(None),
-        (_, Some(from)) if dice.below(8) >= setting.writes => Act::Replace {
+    match (dice.below(2), last_read) {
+        (0, _) => Action::Read(None),
+        (_, Some(from)) if dice.below(8) >= setting.writes => Action::Replace {
             from,
             to: value,
             done: false,
         },
-        _ => Act::Write(value),
+        _ => Action::Write(value),
     }
 }
 
 /// Applies a request to the register and returns it with its result.
-fn take_effect(register: &mut Option<u64>, act: Act) -> Act {
+fn take_effect(register: &mut Option<u64>, act: Action) -> Action {
     match act {
-        Act::Write(value) => {
+        Action::Write(value) => {
             *register = Some(value);
             act
         }
-        Act::Read(_) => Act::Read(*register),
-        Act::Replace { from, to, .. } => {
+        Action::Read(_) => Action::Read(*register),
+        Action::Replace { from, to, .. } => {
             let done = *register == Some(from);
             if done {
                 *register = Some(to);
             }
-            Act::Replace { from, to, done }
+            Action::Replace { from, to, done }
         }
     }
 }
@@ -115,45 +120,47 @@ fn take_effect(register: &mut Option<u64>, act: Act) -> Act {
 /// Falsifies one response, if the history has any. `which` selects the response and `by` its new
 /// value.
 pub(crate) fn falsified(history: &[Operation], which: usize, by: usize) -> Option<Vec<Operation>> {
-    let is_answer = |one: &Operation| one.ended.is_some() && !matches!(one.act, Act::Write(_));
+    let is_response = |one: &Operation| one.ended.is_some() && !matches!(one.act, Action::Write(_));
     let answers: Vec<usize> = (0..history.len())
-        .filter(|place| is_answer(&history[*place]))
+        .filter(|position| is_response(&history[*position]))
         .collect();
     let values: Vec<u64> = history.iter().filter_map(value).collect();
     let answer = answers[which.checked_rem(answers.len())?];
     let mut history = history.to_vec();
     match &mut history[answer].act {
-        Act::Read(value) => {
-            let other = by.checked_rem(values.len()).map(|place| values[place]);
+        Action::Read(value) => {
+            let other = by
+                .checked_rem(values.len())
+                .map(|position| values[position]);
             *value = other.filter(|other| Some(*other) != *value);
         }
-        Act::Replace { done, .. } => *done = !*done,
-        Act::Write(_) => {}
+        Action::Replace { done, .. } => *done = !*done,
+        Action::Write(_) => {}
     }
     Some(history)
 }
 
 fn value(operation: &Operation) -> Option<u64> {
     match operation.act {
-        Act::Write(value) | Act::Replace { to: value, .. } => Some(value),
-        Act::Read(_) => None,
+        Action::Write(value) | Action::Replace { to: value, .. } => Some(value),
+        Action::Read(_) => None,
     }
 }
 
 /// Returns a deterministic random tape for `seed`.
 pub(crate) fn tape(seed: usize, length: usize) -> Vec<u32> {
-    let number = |place: usize| {
+    let number = |position: usize| {
         let mut hasher = DefaultHasher::new();
-        (seed, place).hash(&mut hasher);
+        (seed, position).hash(&mut hasher);
         u32::try_from(hasher.finish() >> 32).unwrap_or(0)
     };
     (0..length).map(number).collect()
 }
 
 /// Extracts several small numbers from one large one.
-struct Dice(u64);
+struct Digits(u64);
 
-impl Dice {
+impl Digits {
     const fn below(&mut self, end: u64) -> u64 {
         let drawn = self.0 % end;
         self.0 /= end;

@@ -6,7 +6,7 @@ use history::check;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::every_order::explains;
+use super::every_order::is_linearizable;
 use super::made::{Setting, falsified, made, tape};
 
 fn setting(clients: Range<u64>) -> impl Strategy<Value = Setting> {
@@ -33,13 +33,13 @@ proptest! {
     fn small_histories_agree_with_brute_force(
         setting in setting(1..5),
         tape in vec(any::<u32>(), 0..20),
-        lies in vec(any::<(usize, usize)>(), 0..3),
+        corruptions in vec(any::<(usize, usize)>(), 0..3),
     ) {
         let mut history = made(setting, &tape);
-        for (which, by) in lies {
+        for (which, by) in corruptions {
             history = falsified(&history, which, by).unwrap_or(history);
         }
-        prop_assert_eq!(check(&history).is_ok(), explains(None, &history));
+        prop_assert_eq!(check(&history).is_ok(), is_linearizable(None, &history));
     }
 }
 
@@ -52,11 +52,13 @@ fn most_corrupted_histories_are_detected() {
             distinct: true,
             lost: 50,
         };
-        let lies = (0..100).filter_map(|lie| {
-            let history = made(setting, &tape(lie, 600));
-            falsified(&history, 7 * lie, 13 * lie)
+        let corruptions = (0..100).filter_map(|corruption| {
+            let history = made(setting, &tape(corruption, 600));
+            falsified(&history, 7 * corruption, 13 * corruption)
         });
-        let found = lies.filter(|history| check(history).is_err()).count();
+        let found = corruptions
+            .filter(|history| check(history).is_err())
+            .count();
         assert!(found > 60, "{found} of 100 with {writes} plain writes of 8");
     }
 }
@@ -73,8 +75,11 @@ fn checks_thousands_of_operations_with_tens_overlapping() {
         let history = made(setting, &tape(1, 15_000));
         assert!(history.len() > 4_000, "only {}", history.len());
         check(&history).unwrap();
-        let lies = [1_000, 2_000, 3_000].map(|which| falsified(&history, which, which / 2));
-        let found = lies.iter().flatten().filter(|lie| check(lie).is_err());
+        let corruptions = [1_000, 2_000, 3_000].map(|which| falsified(&history, which, which / 2));
+        let found = corruptions
+            .iter()
+            .flatten()
+            .filter(|corruption| check(corruption).is_err());
         assert!(found.count() > 0, "no violation was detected");
     }
 }

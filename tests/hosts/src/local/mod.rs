@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_claims_get_two_ports() {
+    fn free_port_skips_claimed_ports() {
         let (first, _claim) = free_port().unwrap();
         let (second, _other) = free_port().unwrap();
         assert_ne!(first, second);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_that_ends_at_once_is_no_daemon() {
+    fn start_fails_if_daemon_exits_immediately() {
         let local = Local::new("/bin/false", 1).unwrap();
         let error = local[0].start().unwrap_err().to_string();
         assert!(error.contains("exited immediately"), "{error}");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_go_with_their_owner() {
+    fn directories_are_removed_on_drop() {
         let local = Local::new("/bin/true", 2).unwrap();
         let folder = local.folder.clone();
         assert!(folder.join("n2").is_dir());

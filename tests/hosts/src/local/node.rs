@@ -97,7 +97,7 @@ impl LocalNode {
             .with_context(|| format!("start {}", self.program().display()))?;
         let running = child.insert(running);
         let api = self.api().within(Duration::from_secs(5));
-        let answers = eventually("swarmr answers", START_LIMIT, || {
+        let started = eventually("swarmr answers", START_LIMIT, || {
             if let Some(status) = running.try_wait()? {
                 // The daemon has exited, so stop polling. The caller adds the context.
                 return Ok(Err(status));
@@ -107,7 +107,7 @@ impl LocalNode {
             Ok(Ok(()))
         })
         .with_context(|| self.log(30))?;
-        match answers {
+        match started {
             Ok(()) => Ok(()),
             Err(status) => {
                 *child = None;
@@ -162,7 +162,7 @@ impl LocalNode {
     /// Makes a cluster of this node.
     pub fn init(&self) -> Result<String> {
         let address = self.address();
-        let mut words = vec![
+        let mut args = vec![
             "init",
             "--advertise-addr",
             &address,
@@ -176,16 +176,16 @@ impl LocalNode {
             .ok()?
             .contains("--daemon-timeout")
         {
-            words.push("--daemon-timeout=5s");
+            args.push("--daemon-timeout=5s");
         }
-        self.swarmr(&words)?.ok()
+        self.swarmr(&args)?.ok()
     }
 
     /// Joins the cluster of `manager`.
     pub fn join(&self, manager: &Self, token: &str) -> Result<String> {
         let to = manager.address();
         let own = self.address();
-        let words = [
+        let args = [
             "join",
             "--token",
             token,
@@ -195,20 +195,20 @@ impl LocalNode {
             &own,
             &to,
         ];
-        self.swarmr(&words)?.ok()
+        self.swarmr(&args)?.ok()
     }
 
     /// Runs the `swarmr` command against this daemon; killed (code 137) after
     /// two minutes.
-    pub fn swarmr(&self, words: &[&str]) -> Result<Output> {
+    pub fn swarmr(&self, args: &[&str]) -> Result<Output> {
         let mut command = Command::new("timeout");
         command
             .args(["--signal=KILL", &COMMAND_LIMIT.as_secs().to_string()])
             .arg(self.program())
-            .args(words);
+            .args(args);
         self.environment(&mut command);
         Ok(Output {
-            command: format!("swarmr {}", words.join(" ")),
+            command: format!("swarmr {}", args.join(" ")),
             ..Output::of(&mut command)?
         })
     }
@@ -240,7 +240,7 @@ impl LocalNode {
     pub fn set_clock_error(&self, seconds: i64) -> Result<()> {
         let link = self.folder.join(FAKETIME_LINK);
         if !link.exists() {
-            std::os::unix::fs::symlink(crate::unpacked("libfaketime")?, link)?;
+            std::os::unix::fs::symlink(crate::unpack_package("libfaketime")?, link)?;
         }
         // The daemon must not read a partly written file.
         let next = self.folder.join("clock.next");

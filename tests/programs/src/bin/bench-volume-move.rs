@@ -9,13 +9,15 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use testhosts::{Host, Hosts, IMAGE_TOOLS, Report, Setup, Words, bench, eventually, needs_program};
+use testhosts::{
+    ArgParser, Host, Hosts, IMAGE_TOOLS, Report, Setup, bench, eventually, require_program,
+};
 
 const WAIT_LIMIT: Duration = Duration::from_secs(120);
 const SMALL_FILE_BYTES: u64 = 64 << 10;
 const PAGE_BYTES: u64 = 8 << 10;
 /// Data at rest. A move reads files that changed in the last two seconds twice.
-const REST: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The task changes the data when it is stopped, which is after the live copy and before the downtime.
 const TASK: &str = "trap 'sh /data/on-stop; exit' TERM; sleep 9999 & wait";
 
@@ -43,19 +45,19 @@ fn options() -> Result<Option<Options>> {
         rounds: 3,
         swarmr: PathBuf::new(),
     };
-    let mut words = Words::given();
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = ArgParser::from_env();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "--json" => options.json = true,
-            "--mib" => options.mib = words.number(&word)?,
-            "--rounds" => options.rounds = words.number(&word)?,
-            "--swarmr" => options.swarmr = words.file(&word)?,
+            "--mib" => options.mib = args.number(&arg)?,
+            "--rounds" => options.rounds = args.number(&arg)?,
+            "--swarmr" => options.swarmr = args.file(&arg)?,
             other => bail!(
                 "unknown option {other}; there are --json, --mib N, --rounds N and --swarmr PATH"
             ),
         }
     }
-    needs_program(&options.swarmr)?;
+    require_program(&options.swarmr)?;
     ensure!(
         options.mib > 0 && options.rounds > 0,
         "--mib and --rounds must be at least 1"
@@ -106,15 +108,15 @@ fn measure(options: &Options, hosts: &Hosts) -> Result<Report> {
             start.push(times.start * 1_000.0);
         }
         let name = |row| format!("{label}_{row}");
-        report.beside(&name("rate"), "MiB/s", ours.clone(), ("tar | nc", plain));
-        report.beside(
+        report.compare_with(&name("rate"), "MiB/s", ours.clone(), ("tar | nc", plain));
+        report.compare_with(
             &name("durable_rate"),
             "MiB/s",
             ours,
             ("tar | nc; sync", synced),
         );
-        report.alone(&name("downtime"), "ms", down);
-        report.alone(&name("start"), "ms", start);
+        report.add(&name("downtime"), "ms", down);
+        report.add(&name("start"), "ms", start);
     }
     Ok(report)
 }
@@ -189,19 +191,19 @@ impl<'a> Case<'a> {
                 .try_for_each(|number| write(root.join(small_file(number)), SMALL_FILE_BYTES))?,
         }
         case.source.run(&["sync"])?.ok()?;
-        thread::sleep(REST);
+        thread::sleep(SETTLE_TIME);
         Ok(case)
     }
 
     fn directory(&self, host: &Host) -> Result<String> {
-        let words = [
+        let args = [
             "volume",
             "inspect",
             "--format",
             "{{.Mountpoint}}",
             &self.name,
         ];
-        Ok(host.docker(&words)?.ok()?.trim().to_owned())
+        Ok(host.docker(&args)?.ok()?.trim().to_owned())
     }
 
     /// The time until the files are extracted, and until they are on disk.
@@ -237,8 +239,8 @@ impl<'a> Case<'a> {
         let from = self.directory(self.source)?;
         fs::write(self.source.path(&from)?.join("on-stop"), on_stop)?;
         let began = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64();
-        let words = ["volume", "move", &self.name, self.target.name()];
-        self.manager.swarmr(&words)?.ok()?;
+        let args = ["volume", "move", &self.name, self.target.name()];
+        self.manager.swarmr(&args)?.ok()?;
         let new = container(self.target, &self.name)?;
         let started = time_of(self.target, &new, ".State.StartedAt")?;
         let times = Times {

@@ -30,14 +30,14 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<ExitCode> {
-    let mut words = std::env::args().skip(1).peekable();
-    let swarmr = match words.next().as_deref() {
-        Some("--swarmr") => Some(PathBuf::from(words.next().context(USAGE)?)),
+    let mut args = std::env::args().skip(1).peekable();
+    let swarmr = match args.next().as_deref() {
+        Some("--swarmr") => Some(PathBuf::from(args.next().context(USAGE)?)),
         Some("--engine") => None,
         _ => bail!(USAGE),
     };
-    let has_peer = words.next_if_eq("--peer").is_some();
-    let program = words.next().context(USAGE)?;
+    let has_peer = args.next_if_eq("--peer").is_some();
+    let program = args.next().context(USAGE)?;
     // Docker's own swarm mode refuses engines whose containers outlive them.
     let setup = Setup {
         swarmr: swarmr.clone(),
@@ -62,7 +62,7 @@ fn run() -> Result<ExitCode> {
     }
     let status = command
         .arg(&program)
-        .args(words)
+        .args(args)
         .env("DOCKER_HOST", format!("unix://{socket}"))
         .status()
         .with_context(|| format!("run {program}"))?;

@@ -12,7 +12,7 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_2, eventually};
 
 use self::load::{HOST, loses_nothing};
 use crate::real::routes::{all_answer, create_web, swarmr};
-use crate::real::{WAIT_LIMIT, bear_restarts, cluster};
+use crate::real::{WAIT_LIMIT, cluster, tolerate_daemon_restarts};
 
 /// Accepts a WebSocket handshake with the key of RFC 6455's example, and then echoes all bytes.
 const ECHO: &str = r#"while read -r line && [ ${#line} -gt 1 ]; do :; done
@@ -28,7 +28,7 @@ fn no_request_is_lost_in_an_update_a_daemon_restart_or_a_proxy_upgrade() {
 
 fn survives(hosts: &Hosts) -> Result<()> {
     let first = &hosts[0];
-    bear_restarts(first)?;
+    tolerate_daemon_restarts(first)?;
     create_web(first, &format!("--replicas 3 --route {HOST}=80"))?;
     let create = "service create --quiet --no-resolve-image --name echo --route echo.test=80";
     let command = format!("{create} {IMAGE_TOOLS} nc -ll -p 80 -e sh -c");
@@ -54,7 +54,7 @@ fn survives(hosts: &Hosts) -> Result<()> {
         hosts.each(Host::kill_daemon)?;
         sockets.iter_mut().try_for_each(echoes)?;
         hosts.each(|host| host.start_daemon(&[]))?;
-        at_rest(hosts)?;
+        ensure_stable(hosts)?;
         hosts.iter().try_for_each(|host| restart(hosts, host))
     })?;
     sockets.iter_mut().try_for_each(echoes)?;
@@ -84,12 +84,12 @@ fn survives(hosts: &Hosts) -> Result<()> {
 fn restart(hosts: &Hosts, host: &Host) -> Result<()> {
     host.stop_daemon()?;
     host.start_daemon(&[])?;
-    at_rest(hosts)
+    ensure_stable(hosts)
 }
 
-fn at_rest(hosts: &Hosts) -> Result<()> {
+fn ensure_stable(hosts: &Hosts) -> Result<()> {
     eventually("all managers see each other", WAIT_LIMIT, || {
-        let each = hosts.each(|host| host.swarmr_api()?.at_rest(3, 3));
+        let each = hosts.each(|host| host.swarmr_api()?.ensure_stable(3, 3));
         each.map(drop)
     })
 }

@@ -50,7 +50,7 @@ fn added(scripts: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_rule_comes_back_after_the_ruleset_was_flushed() {
+fn all_rules_are_restored_after_a_ruleset_flush() {
     for saved in [OLD, OLD6, NEW, NEW6] {
         let restored = scripts(&update(&mut copy_of(saved), ""));
         // Hairpin rules name no bridge, so they cannot be distinguished from an operator's.

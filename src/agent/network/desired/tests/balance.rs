@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_port_at_some_addresses_is_one_for_each() {
+fn port_is_published_once_per_host_ip() {
     let mut assignment = assignment();
     let ips: [IpAddr; 2] = ["192.0.2.5".parse().unwrap(), "::1".parse().unwrap()];
     assignment.published[0].host_ips = ips.to_vec();
@@ -15,8 +15,8 @@ fn a_port_at_some_addresses_is_one_for_each() {
 }
 
 #[test]
-fn only_those_who_serve_are_balanced_to() {
-    let wants = made();
+fn only_serving_tasks_are_backends() {
+    let wants = default_desired_state();
     assert_eq!(wants.balance.vips.len(), 1);
     assert_eq!(wants.balance.vips[0].address, ip(1, 100));
     assert_eq!(wants.balance.vips[0].backends, [ip(1, 21), ip(1, 22)]);
@@ -25,7 +25,7 @@ fn only_those_who_serve_are_balanced_to() {
 }
 
 #[test]
-fn connections_stay_where_a_container_lives() {
+fn connections_are_kept_for_live_containers() {
     let dead = BTreeSet::from([TaskId::from_bits(1)]);
     let wants = desired_state(&assignment(), &out(&dead), &Underlay::default());
     let held = [ip(1, 22), ip(1, 23), ip(2, 24)].into_iter().collect();
@@ -41,7 +41,7 @@ fn backends(wants: &NetworkWants) -> (Vec<u8>, Vec<u8>) {
 
 /// Applies `change` to the first network's first service, and returns the backends of its VIP and
 /// of its published port.
-fn steered(change: impl Fn(&mut NetworkService)) -> (Vec<u8>, Vec<u8>) {
+fn backends_after(change: impl Fn(&mut NetworkService)) -> (Vec<u8>, Vec<u8>) {
     let mut assignment = assignment();
     change(&mut assignment.networks[0].services[0]);
     backends(&desired_state(
@@ -53,28 +53,28 @@ fn steered(change: impl Fn(&mut NetworkService)) -> (Vec<u8>, Vec<u8>) {
 
 #[test]
 fn connections_stay_local_while_a_local_task_serves() {
-    assert_eq!(steered(|_| {}), (vec![21, 22], vec![21, 22]));
+    assert_eq!(backends_after(|_| {}), (vec![21, 22], vec![21, 22]));
     let local = |web: &mut NetworkService| web.prefer_local = true;
-    assert_eq!(steered(local), (vec![21], vec![21]));
+    assert_eq!(backends_after(local), (vec![21], vec![21]));
     let elsewhere = |web: &mut NetworkService| {
         web.prefer_local = true;
         web.endpoints[0].node = THERE;
     };
-    assert_eq!(steered(elsewhere), (vec![21, 22], vec![21, 22]));
+    assert_eq!(backends_after(elsewhere), (vec![21, 22], vec![21, 22]));
 }
 
 #[test]
-fn heavier_tasks_get_more_and_names_lead_to_each_once() {
+fn weights_repeat_backends_but_not_dns_records() {
     let weigh = |first: u8, second: u8| {
         move |web: &mut NetworkService| {
             web.endpoints[0].weight = first;
             web.endpoints[1].weight = second;
         }
     };
-    assert_eq!(steered(weigh(1, 3)).0, [21, 22, 22, 22]);
-    assert_eq!(steered(weigh(1, 3)).1, [21, 22, 22, 22]);
-    assert_eq!(steered(weigh(50, 100)).0, [21, 22, 22]);
-    assert_eq!(steered(weigh(7, 7)).0, [21, 22]);
+    assert_eq!(backends_after(weigh(1, 3)).0, [21, 22, 22, 22]);
+    assert_eq!(backends_after(weigh(1, 3)).1, [21, 22, 22, 22]);
+    assert_eq!(backends_after(weigh(50, 100)).0, [21, 22, 22]);
+    assert_eq!(backends_after(weigh(7, 7)).0, [21, 22]);
     let mut assignment = assignment();
     weigh(1, 3)(&mut assignment.networks[0].services[0]);
     let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
@@ -83,7 +83,7 @@ fn heavier_tasks_get_more_and_names_lead_to_each_once() {
 }
 
 #[test]
-fn a_sticky_service_is_so_by_its_address_and_by_its_ports() {
+fn stickiness_applies_to_vip_and_published_ports() {
     let mut assignment = assignment();
     assignment.networks[0].services[0].sticky = true;
     let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
@@ -91,7 +91,7 @@ fn a_sticky_service_is_so_by_its_address_and_by_its_ports() {
 }
 
 #[test]
-fn callers_of_services_that_may_sleep_wait() {
+fn connections_to_scale_to_zero_services_are_held() {
     let mut assignment = assignment();
     let made = |it: &Assignment| desired_state(it, &Exclusions::default(), &Underlay::default());
     assert_eq!(made(&assignment).balance.waking, BTreeSet::new());

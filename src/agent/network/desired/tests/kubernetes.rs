@@ -37,7 +37,7 @@ fn with_pods(services: Vec<AssignedSelector>) -> Assignment {
 }
 
 fn resolve(assignment: &Assignment, namespace: &str, name: &str, kind: Kind) -> String {
-    let mut table = wants_of(assignment).dns;
+    let mut table = desired_state_of(assignment).dns;
     let config = ClientConfig {
         namespace: namespace.to_owned(),
         ..ClientConfig::default()
@@ -133,14 +133,14 @@ fn short_names_stay_in_their_namespace_and_never_shadow_the_zone() {
 
 #[test]
 fn a_network_without_kubernetes_has_no_zone() {
-    assert_eq!(made().dns.networks[0].zone, None);
+    assert_eq!(default_desired_state().dns.networks[0].zone, None);
 }
 
 #[test]
 fn a_service_without_ports_refuses_connections() {
     let mut service = owned("web", Some(110));
     service.ports.clear();
-    let balance = wants_of(&with_pods(vec![service])).balance;
+    let balance = desired_state_of(&with_pods(vec![service])).balance;
     let vip = balance.vips.iter().find(|it| it.address == ip(1, 110));
     assert!(vip.unwrap().backends.is_empty() && balance.vip_ports.is_empty());
 }
@@ -149,10 +149,10 @@ fn a_service_without_ports_refuses_connections() {
 fn a_node_port_with_members_on_the_host_network_is_relayed() {
     let mut service = owned("exporter", Some(110));
     service.ports[0].published = Some(30_000);
-    let balance = wants_of(&with_pods(vec![service.clone()])).balance;
+    let balance = desired_state_of(&with_pods(vec![service.clone()])).balance;
     assert!(balance.relayed_ports.is_empty() && !balance.vip_ports[0].to_nodes);
     service.members[1].on_host = true;
-    let balance = wants_of(&with_pods(vec![service])).balance;
+    let balance = desired_state_of(&with_pods(vec![service])).balance;
     assert!(balance.relayed_ports.contains(&30_000) && balance.vip_ports[0].to_nodes);
 }
 
@@ -210,7 +210,7 @@ fn egress_to_the_port_of_the_api_service_allows_the_managers() {
             ingress: None,
             egress: Some(vec![rule]),
         })];
-        let policies = wants_of(&assignment).policies.policies;
+        let policies = desired_state_of(&assignment).policies.policies;
         let egress = policies[0].egress.iter().flatten();
         Vec::from_iter(egress.skip(1).map(|it| it.ports[0].first))
     };

@@ -189,7 +189,7 @@ fn out(dead: &BTreeSet<TaskId>) -> Exclusions {
     }
 }
 
-fn made() -> NetworkWants {
+fn default_desired_state() -> NetworkWants {
     desired_state(&assignment(), &Exclusions::default(), &Underlay::default())
 }
 
@@ -197,17 +197,17 @@ fn addresses(third: u8, lasts: &[u8]) -> Vec<IpAddr> {
     lasts.iter().map(|last| ip(third, *last).into()).collect()
 }
 
-fn wants_of(assignment: &Assignment) -> NetworkWants {
+fn desired_state_of(assignment: &Assignment) -> NetworkWants {
     desired_state(assignment, &Exclusions::default(), &Underlay::default())
 }
 
-fn names(wants: &NetworkWants, place: usize, name: &str) -> Option<Vec<IpAddr>> {
-    wants.dns.networks[place].names.get(name).cloned()
+fn names(wants: &NetworkWants, index: usize, name: &str) -> Option<Vec<IpAddr>> {
+    wants.dns.networks[index].names.get(name).cloned()
 }
 
 #[test]
-fn an_overlay_knows_its_peers_and_who_is_behind_them() {
-    let wants = made();
+fn overlay_lists_peers_and_their_endpoints() {
+    let wants = default_desired_state();
     let app = &wants.overlay.networks[0];
     assert_eq!(app.bridge, bridge_name(APP));
     assert_eq!((app.vni, app.port, app.mtu), (4097, 4789, 1450));
@@ -249,12 +249,16 @@ fn a_network_may_choose_its_mtu() {
 
 #[test]
 fn unresponsive_node_keeps_connections_but_gets_no_new_ones() {
-    let silent = |node: NodeId, silence| Exclusions {
-        silent: BTreeMap::from([(node, silence)]),
+    let silent = |node: NodeId, peer_failure| Exclusions {
+        silent: BTreeMap::from([(node, peer_failure)]),
         ..Exclusions::default()
     };
-    for silence in [PeerFailure::Suspected, PeerFailure::Gone] {
-        let wants = desired_state(&assignment(), &silent(THERE, silence), &Underlay::default());
+    for peer_failure in [PeerFailure::Suspected, PeerFailure::Gone] {
+        let wants = desired_state(
+            &assignment(),
+            &silent(THERE, peer_failure),
+            &Underlay::default(),
+        );
         assert_eq!(wants.balance.vips[0].backends, [ip(1, 21)]);
         assert_eq!(wants.balance.published[0].backends, [ip(1, 21)]);
         assert_eq!(names(&wants, 0, "tasks.web"), Some(vec![ip(1, 21).into()]));
@@ -265,16 +269,16 @@ fn unresponsive_node_keeps_connections_but_gets_no_new_ones() {
 
 #[test]
 fn suspected_nodes_are_a_last_resort_and_dead_ones_are_not() {
-    let out = |silence| Exclusions {
+    let out = |peer_failure| Exclusions {
         dead: BTreeSet::from([TaskId::from_bits(1)]),
-        silent: BTreeMap::from([(THERE, silence)]),
+        silent: BTreeMap::from([(THERE, peer_failure)]),
         ..Exclusions::default()
     };
-    for (silence, expected) in [
+    for (peer_failure, expected) in [
         (PeerFailure::Suspected, vec![ip(1, 22)]),
         (PeerFailure::Gone, Vec::new()),
     ] {
-        let wants = desired_state(&assignment(), &out(silence), &Underlay::default());
+        let wants = desired_state(&assignment(), &out(peer_failure), &Underlay::default());
         assert_eq!(wants.balance.vips[0].backends, expected);
         assert_eq!(wants.balance.published[0].backends, expected);
     }
@@ -299,7 +303,7 @@ fn nodes_are_authoritative_only_for_their_own_tasks() {
 }
 
 #[test]
-fn an_encrypted_network_goes_through_the_tunnels_and_a_plain_one_beside_them() {
+fn only_encrypted_networks_use_the_tunnels() {
     let mut assignment = assignment();
     let inside = Ipv4Addr::new(240, 83, 0, 2);
     assignment.networks[0].encrypted = true;
@@ -345,5 +349,5 @@ fn an_encrypted_network_goes_through_the_tunnels_and_a_plain_one_beside_them() {
     assert_eq!(only.address, inside);
     assert_eq!(only.endpoint, "192.0.2.2:2379".parse().unwrap());
     assert_eq!(only.keys[0].to_string(), key.as_str());
-    assert_eq!(made().tunnel, None, "nothing is encrypted");
+    assert_eq!(default_desired_state().tunnel, None, "nothing is encrypted");
 }

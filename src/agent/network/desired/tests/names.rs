@@ -7,7 +7,7 @@ use super::*;
 
 #[test]
 fn names_resolve_to_virtual_addresses_tasks_and_slots() {
-    let wants = made();
+    let wants = default_desired_state();
     for name in ["web", "www"] {
         assert_eq!(names(&wants, 0, name).unwrap(), [ip(1, 100)]);
         let tasks = format!("tasks.{name}");
@@ -61,7 +61,7 @@ fn shared_alias_resolves_to_both_services() {
 }
 
 #[test]
-fn a_caller_is_known_by_any_of_its_addresses_and_an_old_holder_by_none() {
+fn dns_callers_map_every_address_of_current_tasks_only() {
     let mut assignment = assignment();
     // Another task has stopped, and task 1 has reused its address.
     let mut stopped = assignment.tasks[0].clone();
@@ -83,26 +83,26 @@ fn names_are_dual_stack_on_ipv6_networks_except_the_mesh() {
     let app = &mut assignment.networks[0];
     app.subnet6 = Some("fd00:1::/64".parse().unwrap());
     let six = |last: u16| IpAddr::from([0xfd00, 1, 0, 0, 0, 0, 0, last]);
-    let made = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
-    let subnet6 = made.overlay.networks[0].subnet6;
+    let desired = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
+    let subnet6 = desired.overlay.networks[0].subnet6;
     assert_eq!(subnet6.unwrap().to_string(), "fd00:1::/64");
-    assert_eq!(made.overlay.networks[1].subnet6, None);
+    assert_eq!(desired.overlay.networks[1].subnet6, None);
     let both = vec![ip(1, 100).into(), six(100)];
-    assert_eq!(names(&made, 0, "web"), Some(both));
+    assert_eq!(names(&desired, 0, "web"), Some(both));
     let tasks = vec![ip(1, 21).into(), ip(1, 22).into(), six(21), six(22)];
-    assert_eq!(names(&made, 0, "tasks.web"), Some(tasks));
-    assert_eq!(made.dns.networks[0].pointers[&six(100)], "web");
-    assert_eq!(made.balance.published[0].backends6, [ip(1, 22)]);
+    assert_eq!(names(&desired, 0, "tasks.web"), Some(tasks));
+    assert_eq!(desired.dns.networks[0].pointers[&six(100)], "web");
+    assert_eq!(desired.balance.published[0].backends6, [ip(1, 22)]);
 
     assignment.networks[0].ingress = true;
-    let made = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
-    assert_eq!(names(&made, 0, "web"), Some(vec![ip(1, 100).into()]));
-    assert!(made.overlay.networks[0].subnet6.is_some());
+    let desired = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
+    assert_eq!(names(&desired, 0, "web"), Some(vec![ip(1, 100).into()]));
+    assert!(desired.overlay.networks[0].subnet6.is_some());
 
     let without = restrict_to_host(assignment, false);
-    let made = desired_state(&without, &Exclusions::default(), &Underlay::default());
+    let desired = desired_state(&without, &Exclusions::default(), &Underlay::default());
     assert_eq!(
-        made.overlay.networks[0].subnet6, None,
+        desired.overlay.networks[0].subnet6, None,
         "a host without IPv6"
     );
     assert_eq!(without.networks.len(), 2);
@@ -116,15 +116,21 @@ fn a_starting_task_resolves_only_while_no_serving_task_has_the_name() {
     endpoints[0].container = "0123456789ab".to_owned();
     endpoints[2].hostname = "primary".to_owned();
     endpoints[2].starting = true;
-    let made = wants_of(&assignment);
-    assert_eq!(names(&made, 0, "primary"), Some(addresses(1, &[21])));
-    assert_eq!(names(&made, 0, "0123456789ab"), Some(addresses(1, &[21])));
-    assert_eq!(names(&made, 0, "web.3"), Some(addresses(1, &[23])));
-    assert_eq!(names(&made, 0, "tasks.web"), Some(addresses(1, &[21, 22])));
+    let desired = desired_state_of(&assignment);
+    assert_eq!(names(&desired, 0, "primary"), Some(addresses(1, &[21])));
+    assert_eq!(
+        names(&desired, 0, "0123456789ab"),
+        Some(addresses(1, &[21]))
+    );
+    assert_eq!(names(&desired, 0, "web.3"), Some(addresses(1, &[23])));
+    assert_eq!(
+        names(&desired, 0, "tasks.web"),
+        Some(addresses(1, &[21, 22]))
+    );
 
     assignment.networks[0].services[0].endpoints[0].serving = false;
-    let made = wants_of(&assignment);
-    assert_eq!(names(&made, 0, "primary"), Some(addresses(1, &[23])));
+    let desired = desired_state_of(&assignment);
+    assert_eq!(names(&desired, 0, "primary"), Some(addresses(1, &[23])));
 }
 
 #[test]
@@ -136,11 +142,11 @@ fn stacks_that_share_an_alias_each_get_their_own_service() {
     };
     let mut assignment = assignment();
     assignment.networks[0].services = vec![member("shop", 101), member("blog", 102)];
-    let made = wants_of(&assignment);
-    let stacks = &made.dns.networks[0].stacks;
+    let desired = desired_state_of(&assignment);
+    let stacks = &desired.dns.networks[0].stacks;
     assert_eq!(stacks["shop"].names["db"], addresses(1, &[101]));
     assert_eq!(stacks["blog"].names["db"], addresses(1, &[102]));
-    assert_eq!(names(&made, 0, "db"), Some(addresses(1, &[101, 102])));
+    assert_eq!(names(&desired, 0, "db"), Some(addresses(1, &[101, 102])));
 }
 
 #[test]
@@ -155,11 +161,11 @@ fn a_standalone_container_is_routed_and_resolved_but_cannot_take_a_services_name
     };
     let mut assignment = assignment();
     assignment.networks[0].containers = vec![(THERE, container)];
-    let made = wants_of(&assignment);
-    assert_eq!(names(&made, 0, "debug"), Some(addresses(1, &[50])));
-    assert_eq!(names(&made, 0, "web"), Some(addresses(1, &[100])));
+    let desired = desired_state_of(&assignment);
+    assert_eq!(names(&desired, 0, "debug"), Some(addresses(1, &[50])));
+    assert_eq!(names(&desired, 0, "web"), Some(addresses(1, &[100])));
     let remote = DesiredRemote::new(ip(1, 50), Ipv4Addr::new(192, 0, 2, 2));
-    assert!(made.overlay.networks[0].remotes.contains(&remote));
+    assert!(desired.overlay.networks[0].remotes.contains(&remote));
 }
 
 #[test]
@@ -168,10 +174,10 @@ fn a_local_task_that_is_not_ready_keeps_only_its_own_names_and_its_connections()
         unready: [TaskId::from_bits(1)].into(),
         ..Exclusions::default()
     };
-    let made = desired_state(&assignment(), &out, &Underlay::default());
-    assert_eq!(names(&made, 0, "tasks.web"), Some(addresses(1, &[22])));
-    assert_eq!(names(&made, 0, "web.1"), Some(addresses(1, &[21])));
-    assert_eq!(made.balance.vips[0].backends, [ip(1, 22)]);
-    assert_eq!(made.balance.published[0].backends, [ip(1, 22)]);
-    assert!(made.balance.held.contains(ip(1, 21)));
+    let desired = desired_state(&assignment(), &out, &Underlay::default());
+    assert_eq!(names(&desired, 0, "tasks.web"), Some(addresses(1, &[22])));
+    assert_eq!(names(&desired, 0, "web.1"), Some(addresses(1, &[21])));
+    assert_eq!(desired.balance.vips[0].backends, [ip(1, 22)]);
+    assert_eq!(desired.balance.published[0].backends, [ip(1, 22)]);
+    assert!(desired.balance.held.contains(ip(1, 21)));
 }

@@ -29,7 +29,7 @@ fn shared(owner: &str, services: Vec<NetworkService>) -> Assignment {
 /// Returns the last bytes of the addresses that a container of `namespace` in the stack `shop`
 /// gets for `name`.
 fn resolve(assignment: &Assignment, namespace: &str, name: &str) -> Vec<u8> {
-    let mut table = wants_of(assignment).dns;
+    let mut table = desired_state_of(assignment).dns;
     let config = ClientConfig {
         namespace: namespace.to_owned(),
         stack: Some(stack_key(namespace, "shop")),
@@ -51,7 +51,7 @@ fn a_service_has_its_short_name_on_its_own_network() {
     for name in ["tasks.web", "web.1", "team_web.1", "host-team-web"] {
         assert_eq!(resolve(&assignment, "team", name), [21], "{name}");
     }
-    let scopes = &wants_of(&assignment).dns.networks[0].namespaces;
+    let scopes = &desired_state_of(&assignment).dns.networks[0].namespaces;
     assert!(scopes.private.is_empty() && scopes.hidden.is_empty());
 }
 
@@ -80,7 +80,9 @@ fn on_a_shared_network_others_see_only_qualified_names_and_the_owners() {
         let seen = ["", "team", "other"].map(|it| resolve(&assignment, it, name));
         assert_eq!(seen, [default, team, other], "{name}");
     }
-    let hidden = &wants_of(&assignment).dns.networks[0].namespaces.hidden;
+    let hidden = &desired_state_of(&assignment).dns.networks[0]
+        .namespaces
+        .hidden;
     assert!(hidden.contains("host-team-web"), "{hidden:?}");
 }
 

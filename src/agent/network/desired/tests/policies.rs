@@ -37,8 +37,8 @@ fn isolated(lasts: &[u8]) -> Assignment {
 
 #[test]
 fn rules_keep_their_peers_and_ports() {
-    assert_eq!(made().policies, DesiredPolicies::default());
-    let desired = wants_of(&isolated(&[21])).policies;
+    assert_eq!(default_desired_state().policies, DesiredPolicies::default());
+    let desired = desired_state_of(&isolated(&[21])).policies;
     assert_eq!(desired.multihomed, [[ip(1, 21), ip(2, 21)]]);
     assert_eq!(desired.node_addresses.len(), 2);
     let policy = &desired.policies[0];
@@ -61,7 +61,7 @@ fn rules_keep_their_peers_and_ports() {
 fn a_task_is_unprotected_until_its_policy_is_in_force() {
     let before = isolated(&[21]);
     let now = isolated(&[21, 23]);
-    let with = |applied: &Assignment| unprotected(&now, Some(&wants_of(applied).policies));
+    let with = |applied: &Assignment| unprotected(&now, Some(&desired_state_of(applied).policies));
     assert_eq!(unprotected(&now, None), [ip(1, 21), ip(1, 23)].into());
     assert_eq!(with(&before), [ip(1, 23)].into());
     assert_eq!(with(&now), BTreeSet::new());

@@ -41,8 +41,8 @@ pub(super) fn proxy_config(
         let target = target(assigned, &backends);
         let is_weighted = assigned.route.weight.is_some();
         match groups.entry((options.host.clone(), assigned.route.pattern())) {
-            Entry::Vacant(place) => {
-                place.insert(Group {
+            Entry::Vacant(entry) => {
+                entry.insert(Group {
                     options,
                     is_weighted,
                     targets: vec![target],
@@ -50,8 +50,8 @@ pub(super) fn proxy_config(
             }
             // Otherwise the routes conflict, and the first wins. Sharing the first's options could
             // expose a service without its password.
-            Entry::Occupied(mut place) => {
-                let group = place.get_mut();
+            Entry::Occupied(mut entry) => {
+                let group = entry.get_mut();
                 if is_weighted && group.is_weighted && group.options == options {
                     group.targets.push(target);
                 }

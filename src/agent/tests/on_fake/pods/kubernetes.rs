@@ -156,9 +156,9 @@ async fn directories_follow_their_sources_and_keep_nested_mount_points() {
         },
     });
     let (mut node, task) = workload(json!({"Image": "web:1", "User": "5"}), extension);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     set_config_map(&mut node, "site", &json!({"a": "1", "b": "2"}));
-    let agent = start(&node, folder.path());
+    let agent = start(&node, dir.path());
     agent.assign(node.fixture.assignment());
     let spec = main_spec(&node, &agent, task, 0).await;
     let etc = source(&spec, "/etc/app");
@@ -191,7 +191,7 @@ async fn directories_follow_their_sources_and_keep_nested_mount_points() {
     agent.close().await;
     let saved = fs::read(node.dir.path().join("agent/assignment")).unwrap();
     assert!(!String::from_utf8_lossy(&saved).contains(TOKEN));
-    let agent = start(&node, folder.path());
+    let agent = start(&node, dir.path());
     node.engine.exit_container(task, "main", 1);
     main_spec(&node, &agent, task, 1).await;
     assert_eq!(fs::read_to_string(pod.join("token")).unwrap(), TOKEN);

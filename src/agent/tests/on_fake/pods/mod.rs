@@ -43,8 +43,8 @@ fn detail_of(agent: &Agent, task: TaskId) -> Option<TaskDetail> {
 }
 
 async fn detail(agent: &Agent, task: TaskId, is_it: impl Fn(&TaskDetail) -> bool) -> TaskDetail {
-    let look = async || detail_of(agent, task).filter(&is_it);
-    WAIT.eventually("the task has the expected detail", look)
+    let poll = async || detail_of(agent, task).filter(&is_it);
+    WAIT.eventually("the task has the expected detail", poll)
         .await
 }
 

@@ -14,7 +14,7 @@ fn probes_run(node: &Node, name: &str) -> usize {
 }
 
 #[tokio::test]
-async fn readiness_comes_and_goes_without_a_sandbox_or_a_restart() {
+async fn readiness_changes_without_a_sandbox_or_a_restart() {
     let options = json!({"ReadinessProbe": probe(json!({"Tcp": 80}))});
     let (mut node, task) = with_pod(json!({"Image": "unready:1"}), json!({"Container": options}));
     let agent = started(&mut node);

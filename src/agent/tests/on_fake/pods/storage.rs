@@ -16,10 +16,10 @@ use super::*;
 const CANARY: &str = "correct-horse-battery";
 
 /// Starts an agent that keeps its tasks' files below `folder`.
-pub(super) fn start(node: &Node, folder: &Path) -> Agent {
+pub(super) fn start(node: &Node, dir: &Path) -> Agent {
     let mut config = node.fixture.config(node.dir.path());
-    config.memory_dir = Some(folder.join("memory"));
-    let storage = TaskStorage::new(folder.join("scratch"), folder.join("mounts"));
+    config.memory_dir = Some(dir.join("memory"));
+    let storage = TaskStorage::new(dir.join("scratch"), dir.join("mounts"));
     config.storage = Some(Arc::new(storage));
     let engine = node.engine.clone();
     let driver = node.driver.clone();
@@ -51,8 +51,8 @@ async fn a_variable_waits_for_its_secret_and_survives_restarts_without_a_manager
     ]);
     let extension = json!({"Restart": {"InPlace": true}, "Container": {"EnvFrom": sources}});
     let (mut node, task) = with_pod(json!({"Image": "web:1"}), extension);
-    let folder = tempfile::tempdir().unwrap();
-    let agent = start(&node, folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let agent = start(&node, dir.path());
     agent.assign(node.fixture.assignment());
     let reason = "waiting for secret login: it does not exist";
     detail(&agent, task, |it| it.reason == reason).await;
@@ -68,11 +68,11 @@ async fn a_variable_waits_for_its_secret_and_survives_restarts_without_a_manager
         let saved = fs::read(node.dir.path().join(file)).unwrap();
         assert!(!String::from_utf8_lossy(&saved).contains(CANARY), "{file}");
     }
-    let agent = start(&node, folder.path());
+    let agent = start(&node, dir.path());
     node.engine.exit_container(task, "main", 1);
     assert_eq!(main_spec(&node, &agent, task, 1).await.env, expected);
     remove(&mut node, agent, task).await;
-    assert!(!folder.path().join("memory").exists());
+    assert!(!dir.path().join("memory").exists());
 }
 
 #[tokio::test]
@@ -87,9 +87,9 @@ async fn task_volumes_follow_their_configs_and_go_with_their_task() {
         ]},
     });
     let (mut node, task) = with_pod(json!({"Image": "web:1"}), extension);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     node.fixture.set_named(FileKind::Config, "site", "one");
-    let agent = start(&node, folder.path());
+    let agent = start(&node, dir.path());
     agent.assign(node.fixture.assignment());
     let spec = main_spec(&node, &agent, task, 0).await;
     assert!(
@@ -113,7 +113,7 @@ async fn task_volumes_follow_their_configs_and_go_with_their_task() {
     agent.close().await;
     node.engine.remove_behind_our_back(task);
     node.fixture.forget(task);
-    let agent = start(&node, folder.path());
+    let agent = start(&node, dir.path());
     agent.assign(node.fixture.assignment());
     WAIT.eventually("its storage is removed", async || {
         let mut sources = spec.mounts.iter().map(|it| Path::new(&it.source));
@@ -133,11 +133,11 @@ async fn a_sub_path_stays_in_its_volume_which_counts_as_in_use() {
             json!({"Source": "data", "Target": "/part", "VolumeOptions": {"Subpath": path}});
         let main = json!({"Image": "web:1", "Mounts": [mount]});
         let (mut node, task) = with_pod(main, json!({"FsGroup": 2000}));
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let data = EngineVolume::local("data");
         let root = node.engine.create_volume(&data).await.unwrap().mountpoint;
-        symlink(folder.path(), root.join("link")).unwrap();
-        let agent = start(&node, folder.path());
+        symlink(dir.path(), root.join("link")).unwrap();
+        let agent = start(&node, dir.path());
         agent.assign(node.fixture.assignment());
         let report = reaches(&agent, task, state).await;
         if state == TaskState::Running {
@@ -165,10 +165,10 @@ async fn a_sub_path_stays_in_its_volume_which_counts_as_in_use() {
 async fn the_group_does_not_undo_the_modes_that_the_task_has_set() {
     let main = json!({"Image": "web:1", "Mounts": [{"Source": "data", "Target": "/data"}]});
     let (mut node, task) = with_pod(main, json!({"FsGroup": 2000, "Restart": {"InPlace": true}}));
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let data = EngineVolume::local("data");
     let root = node.engine.create_volume(&data).await.unwrap().mountpoint;
-    let agent = start(&node, folder.path());
+    let agent = start(&node, dir.path());
     agent.assign(node.fixture.assignment());
     main_spec(&node, &agent, task, 0).await;
     assert_eq!(fs::metadata(&root).unwrap().mode() & 0o2770, 0o2770);

@@ -13,51 +13,57 @@ use crate::output::failure::Failure;
 
 /// A kubeconfig file, and the temporary file that will replace it.
 pub(super) struct KubeconfigFile {
-    place: UserPath,
+    location: UserPath,
     replacement: NamedTempFile,
 }
 
 impl KubeconfigFile {
     /// Reads the file, and proves that it can be replaced: the daemon returns a key only once.
     pub(super) fn open(chosen: Option<PathBuf>) -> Result<(Self, Kubeconfig), Failure> {
-        let mut places = UserPath::all(chosen.or_else(from_environment), ".kube/config");
-        let mut place = places.pop().ok_or_else(|| {
+        let mut locations = UserPath::all(chosen.or_else(from_environment), ".kube/config");
+        let mut location = locations.pop().ok_or_else(|| {
             Failure::usage("neither KUBECONFIG nor HOME is set").next("Name a file with --output.")
         })?;
         // A symbolic link stays one.
-        if let Ok(target) = place.as_owner(|| fs::canonicalize(&place.path)) {
-            place.path = target;
+        if let Ok(target) = location.as_owner(|| fs::canonicalize(&location.path)) {
+            location.path = target;
         }
-        let path = &place.path;
-        let bytes = place.as_owner(|| read(path));
+        let path = &location.path;
+        let bytes = location.as_owner(|| read(path));
         let bytes = bytes.map_err(|error| failure("read", path, error))?;
         let config = Kubeconfig::parse(&bytes).map_err(|error| {
             failure("read", path, error).next("Repair the file, or name another with --output.")
         })?;
-        let replacement = place.as_owner(|| {
+        let replacement = location.as_owner(|| {
             let directory = std::path::absolute(path)?.with_file_name("");
             let mut builder = DirBuilder::new();
             builder.recursive(true).mode(0o700).create(&directory)?;
             NamedTempFile::new_in(directory)
         });
         let replacement = replacement.map_err(|error| failure("write", path, error))?;
-        Ok((Self { place, replacement }, config))
+        Ok((
+            Self {
+                location,
+                replacement,
+            },
+            config,
+        ))
     }
 
     /// Replaces the file atomically, and returns its path.
     pub(super) fn save(self, config: &Kubeconfig) -> Result<PathBuf, Failure> {
         let Self {
-            place,
+            location,
             mut replacement,
         } = self;
-        let saved = place.as_owner(|| -> io::Result<()> {
+        let saved = location.as_owner(|| -> io::Result<()> {
             replacement.write_all(config.to_yaml().as_bytes())?;
             replacement.as_file().sync_all()?;
-            replacement.persist(&place.path)?;
+            replacement.persist(&location.path)?;
             Ok(())
         });
-        saved.map_err(|error| failure("write", &place.path, error))?;
-        Ok(place.path)
+        saved.map_err(|error| failure("write", &location.path, error))?;
+        Ok(location.path)
     }
 }
 

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 pub(super) use self::document::{Kubeconfig, Server};
 use self::file::KubeconfigFile;
-use super::{PATH, RoleWord, lifetime, with_port};
+use super::{PATH, RoleArg, lifetime, with_port};
 use crate::commands::grants::GrantFlags;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
@@ -48,7 +48,7 @@ pub(crate) struct KubeconfigArgs {
     client: Option<String>,
     /// Role of the new client [default: admin]
     #[arg(long)]
-    role: Option<RoleWord>,
+    role: Option<RoleArg>,
     #[command(flatten)]
     grants: GrantFlags,
     /// Validity period of the certificate, such as 720h or 90d [default: 365d]
@@ -77,12 +77,12 @@ pub(crate) async fn run(context: &Context, args: KubeconfigArgs) -> Result<(), F
     let wants_client = args.client.is_some() || role.is_some() || args.expires.is_some();
     let reusable = config.client_of(&args.name, &server);
     let created = match reusable.filter(|_| !wants_client) {
-        Some(name) if is_lasting(context, name).await? => None,
+        Some(name) if is_client_fresh(context, name).await? => None,
         _ => {
             let generated = || format!("kubectl-{:08x}", rand::random::<u32>());
             let request = ClientCreate {
                 name: args.client.unwrap_or_else(generated),
-                role: role.unwrap_or(RoleWord::Admin.into()),
+                role: role.unwrap_or(RoleArg::Admin.into()),
                 namespaces,
                 lifetime: args.expires.unwrap_or(LIFETIME),
             };
@@ -168,7 +168,7 @@ pub(super) async fn server(
 }
 
 /// Returns whether a client exists, and is in the first half of its validity period.
-async fn is_lasting(context: &Context, name: &str) -> Result<bool, Failure> {
+async fn is_client_fresh(context: &Context, name: &str) -> Result<bool, Failure> {
     let clients: Vec<Client> = context.get(&PATH, &[]).await?;
     let now = context.now();
     let is_fresh = |it: &Client| it.expires_at - now > now - it.created_at;

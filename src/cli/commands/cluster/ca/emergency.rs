@@ -50,9 +50,9 @@ pub(super) async fn confirm(
 }
 
 fn consequences(nodes: &[Node], clients: &[Client]) -> SafeText {
-    let named = |is_meant: fn(&Node) -> bool| {
-        let meant = nodes.iter().filter(|node| is_meant(node));
-        let names = meant.map(|node| format!("{} ({})", node.name(), node.status.addr));
+    let named = |predicate: fn(&Node) -> bool| {
+        let matching = nodes.iter().filter(|node| predicate(node));
+        let names = matching.map(|node| format!("{} ({})", node.name(), node.status.addr));
         names.collect::<Vec<_>>().join(", ")
     };
     let managers = named(|node| node.manager_status.is_some());
@@ -103,8 +103,8 @@ fn remaining_steps() -> SafeText {
 pub(super) async fn print_rejoin_instructions(context: &Context) -> Result<(), Failure> {
     let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
     let is_cut_off = |node: &&Node| {
-        let beyond = node.swarmr.as_ref().and_then(|it| it.certificate.as_ref());
-        beyond.is_some_and(|certificate| certificate.cut_off)
+        let extension = node.swarmr.as_ref().and_then(|it| it.certificate.as_ref());
+        extension.is_some_and(|certificate| certificate.cut_off)
     };
     let cut_off: Vec<&str> = nodes.iter().filter(is_cut_off).map(Node::name).collect();
     context.print("The old root CA is no longer trusted.\n")?;
@@ -112,12 +112,12 @@ pub(super) async fn print_rejoin_instructions(context: &Context) -> Result<(), F
         return Ok(());
     }
     let swarm = get_swarm(context).await?;
-    let joining = token::joining(context, &swarm, Role::Worker).await?;
+    let join_info = token::join_info(context, &swarm, Role::Worker).await?;
     context.print(&safe_format!(
         "These nodes were unreachable and no longer trust any manager: {}. Run this on each of them, worker or \
          manager, once it is up;\nthe node keeps its identity:\n\n    {}\n\n",
         cut_off.join(", "),
-        joining.command()
+        join_info.command()
     ))
 }
 

@@ -153,7 +153,7 @@ async fn abort(context: &Context, swarm: &Swarm) -> Result<(), Failure> {
 
 /// Shows the progress of the rotation until it completes.
 async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), Failure> {
-    let mut painter = ProgressRenderer::new(quiet);
+    let mut renderer = ProgressRenderer::new(quiet);
     // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
@@ -162,7 +162,7 @@ async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), 
         match poll(context).await {
             Ok((swarm, nodes)) => {
                 failed_polls = 0;
-                painter.paint(&lines(&swarm, &nodes, is_emergency));
+                renderer.paint(&lines(&swarm, &nodes, is_emergency));
                 // A node that is down drops the old root when it returns.
                 let settled = nodes
                     .iter()

@@ -11,7 +11,7 @@ struct Only {
     args: CreateArgs,
 }
 
-fn made(words: &[&str]) -> Result<Value, Failure> {
+fn spec_json(words: &[&str]) -> Result<Value, Failure> {
     let words = std::iter::once("create").chain(words.iter().copied());
     let args = Only::try_parse_from(words)
         .map_err(|error| Failure::usage(error.to_string()))?
@@ -20,17 +20,17 @@ fn made(words: &[&str]) -> Result<Value, Failure> {
     Ok(serde_json::to_value(spec(&args, &environment)?).unwrap())
 }
 
-fn checked(words: &str, pointer: &str, want: Value) {
+fn assert_spec_field(words: &str, pointer: &str, want: Value) {
     let mut all: Vec<&str> = words.split_whitespace().collect();
     all.push("nginx");
-    let got = made(&all).unwrap_or_else(|failure| panic!("{words}: {failure}"));
+    let got = spec_json(&all).unwrap_or_else(|failure| panic!("{words}: {failure}"));
     assert_eq!(got.pointer(pointer), Some(&want), "{words}: {got:#}");
 }
 
 #[test]
 fn a_minimal_spec_matches_dockers() {
     assert_eq!(
-        made(&["--name", "web", "nginx"]).unwrap(),
+        spec_json(&["--name", "web", "nginx"]).unwrap(),
         json!({
             "Name": "web",
             "Labels": {},
@@ -279,18 +279,18 @@ fn each_flag_sets_its_field() {
         ),
     ];
     for (words, pointer, want) in cases {
-        checked(words, &pointer, want);
+        assert_spec_field(words, &pointer, want);
     }
 }
 
 #[test]
 fn arguments_after_the_image_are_its_command() {
-    let got = made(&["--name", "w", "alpine", "ping", "-c", "3", "--name", "x"]).unwrap();
+    let got = spec_json(&["--name", "w", "alpine", "ping", "-c", "3", "--name", "x"]).unwrap();
     assert_eq!(got["Name"], "w");
     let container = &got["TaskTemplate"]["ContainerSpec"];
     assert_eq!(container["Image"], "alpine");
     assert_eq!(container["Args"], json!(["ping", "-c", "3", "--name", "x"]));
-    let got = made(&["redis", "--appendonly", "yes"]).unwrap();
+    let got = spec_json(&["redis", "--appendonly", "yes"]).unwrap();
     assert_eq!(
         got["TaskTemplate"]["ContainerSpec"]["Args"],
         json!(["--appendonly", "yes"])
@@ -348,7 +348,7 @@ fn invalid_flags_are_rejected() {
         if words.last() == Some(&"--name") {
             continue;
         }
-        let error = made(&words).unwrap_err().message;
+        let error = spec_json(&words).unwrap_err().message;
         assert!(error.contains(reason), "{words:?}: {error}");
     }
 }

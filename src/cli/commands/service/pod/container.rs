@@ -138,10 +138,10 @@ impl ContainerOption {
     ) -> Result<(), Failure> {
         let extension = spec.swarmr.get_or_insert_default();
         let containers = &mut extension.containers;
-        let Some(place) = containers.iter().position(|it| it.name == self.container) else {
+        let Some(index) = containers.iter().position(|it| it.name == self.container) else {
             return Err(self.unknown_container(containers));
         };
-        let container = &mut containers[place];
+        let container = &mut containers[index];
         let flags = &self.flags;
         container.role = flags.role.unwrap_or(container.role);
         if let Some(names) = &flags.wait_for {

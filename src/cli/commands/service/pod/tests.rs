@@ -154,7 +154,7 @@ fn every_setting_can_be_added_kept_and_removed() {
 }
 
 #[test]
-fn removing_what_is_not_there_is_an_error() {
+fn removing_a_missing_entry_is_an_error() {
     let plain = created("").unwrap();
     for [_, _, remove] in SETTINGS.iter().filter(|[_, add, _]| !add.is_empty()) {
         let failure = updated(&plain, remove).unwrap_err();
@@ -234,7 +234,7 @@ fn a_budget_in_one_form_replaces_the_other() {
 }
 
 #[test]
-fn bad_flags_say_what_is_wrong() {
+fn invalid_flags_have_descriptive_errors() {
     for (flags, says) in [
         ("--container-opt lgo:user=1", "there is no sidecar lgo"),
         ("--container-opt env=A=b:c", "expected NAME:FLAG=VALUE"),

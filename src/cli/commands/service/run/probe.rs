@@ -112,12 +112,12 @@ mod tests {
     /// Responds with `head`, and returns the request's head.
     async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, head: &str) -> String {
         let mut stream = BufReader::new(stream);
-        let mut asked = String::new();
-        while stream.read_line(&mut asked).await.unwrap() > 2 {}
+        let mut received = String::new();
+        while stream.read_line(&mut received).await.unwrap() > 2 {}
         let response = format!("HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n");
         stream.write_all(response.as_bytes()).await.unwrap();
         stream.flush().await.unwrap();
-        asked
+        received
     }
 
     #[tokio::test]
@@ -138,10 +138,10 @@ mod tests {
             ("503 Service Unavailable", false),
         ] {
             let server = async { answer(listener.accept().await.unwrap().0, head).await };
-            let (outcome, asked) = tokio::join!(request(&addresses, &url), server);
+            let (outcome, received) = tokio::join!(request(&addresses, &url), server);
             assert_eq!(outcome.is_ok(), is_ready, "{head}: {outcome:?}");
             let start = format!("GET /api HTTP/1.1\r\nhost: www.a.test:{port}\r\n");
-            assert!(asked.starts_with(&start), "{asked}");
+            assert!(received.starts_with(&start), "{received}");
         }
     }
 
@@ -169,8 +169,8 @@ mod tests {
             answer(stream, "200 OK").await
         };
         let addresses = ["127.0.0.1".to_owned()];
-        let (outcome, asked) = tokio::join!(request(&addresses, &url), server);
+        let (outcome, received) = tokio::join!(request(&addresses, &url), server);
         outcome.unwrap();
-        assert!(asked.starts_with("GET / HTTP/1.1\r\n"), "{asked}");
+        assert!(received.starts_with("GET / HTTP/1.1\r\n"), "{received}");
     }
 }

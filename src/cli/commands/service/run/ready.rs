@@ -105,7 +105,7 @@ async fn check(
                     "waiting for the certificate, which is {state}{error}"
                 ))
             }
-            None => response_obstacle(route, node).await,
+            None => response_error(route, node).await,
         };
         let text = obstacle.clone().unwrap_or_else(|| "ready".to_owned());
         lines.push(Line::plain(&route.url, text));
@@ -130,7 +130,7 @@ fn is_usable(certificate: &CertificateInfo) -> bool {
     }
 }
 
-async fn response_obstacle(route: &RouteInfo, node: &ProbedNode) -> Option<String> {
+async fn response_error(route: &RouteInfo, node: &ProbedNode) -> Option<String> {
     let about_node = format!("Node {} ", node.name);
     let mut problems = route
         .problems

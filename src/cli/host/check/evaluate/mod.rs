@@ -315,8 +315,8 @@ fn ip_forward(on: bool) -> Finding {
     )
 }
 
-fn cgroups(there: bool) -> Finding {
-    if there {
+fn cgroups(has_cgroups: bool) -> Finding {
+    if has_cgroups {
         return Finding::good("cgroups", "mounted");
     }
     Finding::failed(

@@ -1,7 +1,7 @@
 use super::super::facts::{Disk, Filters};
 use super::*;
 
-fn fit() -> Facts {
+fn healthy_facts() -> Facts {
     Facts {
         is_root: true,
         modules: vec![
@@ -48,8 +48,8 @@ fn failures(facts: &Facts, expected: &Expected, alongside: bool) -> Vec<String> 
 }
 
 #[test]
-fn a_fit_machine_has_no_failures_and_no_warnings() {
-    let findings = evaluate(&fit(), &Expected::default(), false);
+fn healthy_host_has_no_failures_or_warnings() {
+    let findings = evaluate(&healthy_facts(), &Expected::default(), false);
     assert!(
         findings.iter().all(|finding| finding.level == Level::Good),
         "{findings:#?}"
@@ -57,22 +57,22 @@ fn a_fit_machine_has_no_failures_and_no_warnings() {
 }
 
 #[test]
-fn each_lack_is_named_with_what_to_do() {
+fn each_missing_requirement_is_reported_with_a_fix() {
     let info = |change: fn(&mut EngineInfo)| {
-        let Engine::Responding(mut info) = fit().engine else {
+        let Engine::Responding(mut info) = healthy_facts().engine else {
             panic!("the fit machine has an engine");
         };
         change(&mut info);
         Facts {
             engine: Engine::Responding(info),
-            ..fit()
+            ..healthy_facts()
         }
     };
     let table: Vec<(Facts, &str)> = vec![
         (
             Facts {
                 is_root: false,
-                ..fit()
+                ..healthy_facts()
             },
             "user: not root",
         ),
@@ -81,7 +81,7 @@ fn each_lack_is_named_with_what_to_do() {
                 engine: Engine::Absent {
                     socket: "/x".into(),
                 },
-                ..fit()
+                ..healthy_facts()
             },
             "engine: nothing is listening on /x",
         ),
@@ -90,7 +90,7 @@ fn each_lack_is_named_with_what_to_do() {
                 engine: Engine::NoPermission {
                     socket: "/x".into(),
                 },
-                ..fit()
+                ..healthy_facts()
             },
             "engine: permission denied on /x",
         ),
@@ -113,29 +113,35 @@ fn each_lack_is_named_with_what_to_do() {
         (
             Facts {
                 engine_is_swarmr: true,
-                ..fit()
+                ..healthy_facts()
             },
             "engine: --engine points to swarmr's own socket",
         ),
         (
             Facts {
                 modules: vec![("vxlan", Module::Missing)],
-                ..fit()
+                ..healthy_facts()
             },
             "kernel module vxlan: missing",
         ),
-        (Facts { nft: None, ..fit() }, "nft: not installed"),
+        (
+            Facts {
+                nft: None,
+                ..healthy_facts()
+            },
+            "nft: not installed",
+        ),
         (
             Facts {
                 has_cgroups: false,
-                ..fit()
+                ..healthy_facts()
             },
             "cgroups: ",
         ),
         (
             Facts {
                 clock_secs: 0,
-                ..fit()
+                ..healthy_facts()
             },
             "clock: was never set",
         ),
@@ -147,7 +153,7 @@ fn each_lack_is_named_with_what_to_do() {
                     free_bytes: 1 << 40,
                     is_read_only: true,
                 }],
-                ..fit()
+                ..healthy_facts()
             },
             "engine disk: /var/lib/docker is read-only",
         ),
@@ -158,7 +164,7 @@ fn each_lack_is_named_with_what_to_do() {
                     purpose: "all control traffic",
                     refused: Some("Address already in use (os error 98)".into()),
                 }],
-                ..fit()
+                ..healthy_facts()
             },
             "UDP port 2377 (all control traffic): Address already in use",
         ),
@@ -172,8 +178,8 @@ fn each_lack_is_named_with_what_to_do() {
 }
 
 #[test]
-fn docker_swarm_beside_us_is_a_choice() {
-    let mut facts = fit();
+fn active_docker_swarm_requires_alongside_swarm() {
+    let mut facts = healthy_facts();
     facts.engine = Engine::Responding(EngineInfo {
         server_version: "28.0.0".into(),
         swarm: super::super::facts::EngineSwarm {
@@ -187,7 +193,7 @@ fn docker_swarm_beside_us_is_a_choice() {
 
 #[test]
 fn a_chosen_pool_must_not_overlap_a_route_and_the_default_one_may() {
-    let mut facts = fit();
+    let mut facts = healthy_facts();
     facts.routes.push(Route {
         subnet: "10.20.0.0/24".parse().unwrap(),
         device: "eth1".into(),
@@ -209,7 +215,7 @@ fn a_chosen_pool_must_not_overlap_a_route_and_the_default_one_may() {
 }
 
 #[test]
-fn the_fake_engine_needs_little() {
+fn fake_engine_skips_host_requirements() {
     let facts = Facts {
         clock_secs: EARLIEST_SECS,
         ..Facts::default()
@@ -221,7 +227,7 @@ fn the_fake_engine_needs_little() {
 fn problems_that_the_daemon_fixes_do_not_block() {
     let facts = Facts {
         ip_forward: Some(false),
-        ..fit()
+        ..healthy_facts()
     };
     let found = evaluate(&facts, &Expected::default(), false);
     let forward = found.iter().find(|it| it.level != Level::Good).unwrap();

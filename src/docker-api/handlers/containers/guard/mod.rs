@@ -60,24 +60,24 @@ impl AuthorizedRequest {
 
 /// Authorizes a request that `engine` is to receive at `path`. A container in the path is replaced
 /// by its full ID, so that the container that was checked is the one that is used.
-pub(crate) async fn clear(
+pub(crate) async fn authorize_request(
     api: &Api,
     engine: &Engine,
     request: Request<Upload>,
     version: ApiVersion,
     path: String,
-    look: BodyCheck,
+    body_check: BodyCheck,
 ) -> Result<AuthorizedRequest, ApiError> {
     if api.caller.role() == ClientRole::Admin {
         return Ok(AuthorizedRequest::Streamed(request, path));
     }
     refuse_form(request.headers())?;
-    refuse_upgrade(request.headers(), look)?;
+    refuse_upgrade(request.headers(), body_check)?;
     let query = parse_query(request.uri().query())?;
     let parts = segments(&path);
     let target = parts.get(1).map(String::as_str).unwrap_or_default();
     let check_query = || api.caller.check(|| swarmr_access::query(query.names()));
-    match look {
+    match body_check {
         BodyCheck::Nothing => {}
         BodyCheck::Proposal => check_query()?,
         // `ps` runs on the host, where its arguments can reveal other containers' processes.
@@ -175,9 +175,9 @@ fn refuse_form(headers: &HeaderMap) -> Result<(), ApiError> {
 
 /// Allows upgrades only for container streams. After an upgrade to another protocol, such as
 /// HTTP/2, a client could send further requests without authorization.
-fn refuse_upgrade(headers: &HeaderMap, look: BodyCheck) -> Result<(), ApiError> {
+fn refuse_upgrade(headers: &HeaderMap, body_check: BodyCheck) -> Result<(), ApiError> {
     let mut req = headers.get_all(UPGRADE).iter();
-    let is_stream = matches!(look, BodyCheck::Container | BodyCheck::Exec);
+    let is_stream = matches!(body_check, BodyCheck::Container | BodyCheck::Exec);
     if req.all(|to| is_stream && to.as_bytes().eq_ignore_ascii_case(b"tcp")) {
         Ok(())
     } else {

@@ -235,7 +235,7 @@ async fn connect_deferred(
         let body = json!({"Container": container, "EndpointConfig": endpoint});
         let request = post(ApiVersion::OURS, &network, "connect", &body);
         let response = tokio::time::timeout(CHANGE_DEADLINE, api.engine.pass(&request)).await;
-        let response = response.map_err(|_| api.engine.slow(CHANGE_DEADLINE))??;
+        let response = response.map_err(|_| api.engine.timeout_error(CHANGE_DEADLINE))??;
         let (status, message) = api.engine.read(response).await?;
         if !status.is_success() {
             let path = format!("/containers/{container}?v=true");

@@ -16,7 +16,7 @@ fn starts_first(service: &Service) -> bool {
 
 /// A service never has more slots than replicas, and a slot never has more than one task that may run, or two
 /// with start-first.
-pub(super) fn no_more_than_wanted(world: &World) {
+pub(super) fn assert_within_desired_count(world: &World) {
     for service in world.state.services() {
         let mut slots: BTreeMap<Slot, usize> = BTreeMap::new();
         for task in allowed_to_run(&world.state, service.id) {
@@ -37,11 +37,11 @@ pub(super) fn no_more_than_wanted(world: &World) {
 /// nodes that were down, in removed slots, or that had to leave their node immediately are exempt,
 /// unless the service is strict.
 #[derive(Debug, Default)]
-pub(super) struct Twins {
+pub(super) struct DuplicateCheck {
     exempt: BTreeSet<TaskId>,
 }
 
-impl Twins {
+impl DuplicateCheck {
     pub(super) fn check(&mut self, world: &World) {
         let mut running: BTreeMap<(ServiceId, Slot), Vec<TaskId>> = BTreeMap::new();
         for task in world.state.tasks() {
@@ -202,7 +202,7 @@ fn is_step(state: &State, old: &Task, version: u64) -> bool {
 }
 
 /// No restart waits longer than its policy's longest delay.
-pub(super) fn no_longer_than_the_cap(world: &World) {
+pub(super) fn assert_restart_delay_capped(world: &World) {
     for task in world.state.tasks() {
         let Some(service) = world.state.service(task.service) else {
             continue;

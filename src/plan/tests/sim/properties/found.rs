@@ -2,17 +2,17 @@
 
 use swarmr_spec::Nanos;
 
-use super::rest::comes_to_rest;
+use super::rest::assert_converged;
 use super::{any_history, plain, plain_global};
 use crate::agents::Image;
-use crate::history::{Event, equipped};
+use crate::history::{Event, host_with_devices};
 use crate::shapes::{JobShape, Shape};
 use crate::world::World;
 
 /// A global service's vacant slot on a drained node must not count in its update's steps while
 /// other services still have tasks on that node.
 #[test]
-fn a_vacant_slot_on_a_drained_node_is_none() {
+fn vacant_slot_on_a_drained_node_is_not_counted_in_steps() {
     let first = Shape {
         start_first: true,
         apart: true,
@@ -36,7 +36,7 @@ fn a_vacant_slot_on_a_drained_node_is_none() {
 
 /// If a slot's old and new task lose their node together, only one may get a successor.
 #[test]
-fn one_of_two_that_lose_their_node_continues() {
+fn slot_gets_one_successor_when_both_tasks_lose_their_node() {
     let first = Shape {
         start_first: true,
         apart: true,
@@ -48,7 +48,7 @@ fn one_of_two_that_lose_their_node_continues() {
 
 /// The same applies if both have failed before the next reconciliation.
 #[test]
-fn one_of_two_that_have_failed_continues() {
+fn slot_gets_one_successor_when_both_tasks_fail() {
     let first = Shape {
         start_first: true,
         apart: true,
@@ -87,22 +87,22 @@ fn a_change_of_the_spec_can_misplace_tasks() {
 }
 
 /// Applies the events to a cluster of two nodes, and checks that it converges.
-fn happen_on_two_nodes(events: &[Event]) {
+fn run_on_two_nodes(events: &[Event]) {
     let mut world = World::new(0);
     world.agents.jitter(0);
-    world.add_node(&equipped("n2"));
+    world.add_node(&host_with_devices("n2"));
     for event in events {
-        world.happen(event, |_| {});
+        world.apply_event(event, |_| {});
     }
     world.heal();
     world.advance(Nanos::from_secs(200), |_| {});
-    comes_to_rest(&world);
+    assert_converged(&world);
 }
 
 /// A service that waits for an affinity is reconciled as soon as a matching task is placed, and not
 /// only when the leader is idle.
 #[test]
-fn a_neighbour_is_seen_at_once() {
+fn affinity_target_placement_triggers_reconcile() {
     let first = Shape {
         cpus: 3,
         gpus: 1,
@@ -117,7 +117,7 @@ fn a_neighbour_is_seen_at_once() {
         near: "required",
         ..plain_global()
     };
-    happen_on_two_nodes(&[
+    run_on_two_nodes(&[
         Event::Create(first),
         Event::Advance(6),
         Event::Create(second),
@@ -129,7 +129,7 @@ fn a_neighbour_is_seen_at_once() {
 
 /// A task's reason for waiting changes as soon as the task that it has an affinity to is stopped.
 #[test]
-fn a_neighbour_that_goes_is_missed_at_once() {
+fn affinity_target_stop_updates_the_waiting_reason() {
     let labelled = Shape {
         host_port: true,
         labelled: true,
@@ -142,7 +142,7 @@ fn a_neighbour_that_goes_is_missed_at_once() {
         near: "required",
         ..plain_global()
     };
-    happen_on_two_nodes(&[
+    run_on_two_nodes(&[
         Event::Create(labelled),
         Event::Advance(6),
         Event::Create(near),
@@ -155,7 +155,7 @@ fn a_neighbour_that_goes_is_missed_at_once() {
 /// An update's dependency may be met minutes late because its image was missing for a long time.
 /// The update must still finish.
 #[test]
-fn an_update_that_waited_long_ends() {
+fn update_completes_after_a_long_dependency_wait() {
     let job = Shape {
         job: Some(JobShape {
             concurrent: 1,

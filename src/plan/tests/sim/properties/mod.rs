@@ -20,13 +20,18 @@ use swarmr_state::objects::level::ClusterVersion;
 use swarmr_state::objects::task::DesiredState;
 use swarmr_state::{Service, State, Task};
 
-use crate::apart::keeps_apart;
-use crate::history::{Event, equipped, event};
+use crate::apart::assert_anti_affinity;
+use crate::history::{Event, event, host_with_devices};
 use crate::rounds::part;
 use crate::shapes::{Shape, shape};
 use crate::world::World;
-use always::{Steps, Twins, no_longer_than_the_cap, no_more_than_wanted, no_overcommitment};
-use rest::{comes_to_rest, reasons_are_the_nodes_own, replays, rollouts_end};
+use always::{
+    DuplicateCheck, Steps, assert_restart_delay_capped, assert_within_desired_count,
+    no_overcommitment,
+};
+use rest::{
+    assert_converged, assert_reasons_match_filters, assert_replay_is_deterministic, rollouts_end,
+};
 
 pub(crate) fn live(state: &State, service: ServiceId) -> impl Iterator<Item = &Task> {
     state
@@ -57,30 +62,30 @@ fn any_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
     let mut world = World::at_level(seed, level);
     world.agents.jitter(seed);
     for n in 0..nodes {
-        world.add_node(&equipped(&format!("n{}", n + 2)));
+        world.add_node(&host_with_devices(&format!("n{}", n + 2)));
     }
     let steps = Rc::new(RefCell::new(Steps::default()));
     let followed = steps.clone();
-    let mut twins = Twins::default();
+    let mut duplicates = DuplicateCheck::default();
     let mut jobs = crate::jobs::Jobs::default();
     world.watch_plans(Box::new(move |state, plan| {
-        keeps_apart(state, plan);
+        assert_anti_affinity(state, plan);
         followed.borrow_mut().follow(state, plan);
     }));
     let mut all = vec![Event::Create(first), Event::Advance(6)];
     all.extend(events);
     for event in &all {
-        world.happen(event, |world| {
-            no_more_than_wanted(world);
+        world.apply_event(event, |world| {
+            assert_within_desired_count(world);
             no_overcommitment(world);
             jobs.check(world);
-            twins.check(world);
+            duplicates.check(world);
             steps.borrow_mut().check(world);
-            no_longer_than_the_cap(world);
+            assert_restart_delay_capped(world);
         });
     }
     world.heal();
-    world.advance(Nanos::from_secs(200), no_more_than_wanted);
+    world.advance(Nanos::from_secs(200), assert_within_desired_count);
     // A rollout may have been unblocked at the very end, so allow for one monitor period.
     let watches = |service: &Service| {
         let waits = waits(&world.state, service.id, world.now);
@@ -88,12 +93,12 @@ fn any_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
     };
     let late = world.state.services().any(|service| watches(service));
     if late {
-        world.advance(Nanos::from_secs(10), no_more_than_wanted);
+        world.advance(Nanos::from_secs(10), assert_within_desired_count);
     }
-    comes_to_rest(&world);
-    reasons_are_the_nodes_own(&world);
+    assert_converged(&world);
+    assert_reasons_match_filters(&world);
     rollouts_end(&world);
-    replays(&world);
+    assert_replay_is_deterministic(&world);
 }
 
 /// The main property, split into four parts that run in parallel.

@@ -11,7 +11,7 @@ use swarmr_state::command::ServiceChange;
 use swarmr_state::objects::service::{Hold, RolloutState};
 use swarmr_state::objects::task::{Slot, TaskState};
 
-use super::always::no_more_than_wanted;
+use super::always::assert_within_desired_count;
 use super::live;
 use crate::agents::Image;
 use crate::history::Verb;
@@ -56,7 +56,7 @@ proptest! {
             world.advance(Nanos::from_secs(1), |world| {
                 let up = live(&world.state, id).filter(|task| world.agents.runs(task.id)).count() as u64;
                 assert!(up + allowed >= replicas, "{up} of {replicas} up, {allowed} may be down");
-                within_its_step(world, id);
+                assert_within_step(world, id);
             });
             let service = world.state.service(id).expect("the service").clone();
             if service.rollout.as_ref().is_some_and(|it| it.hold == Some(Hold::Promotion)) {
@@ -165,14 +165,14 @@ proptest! {
                 }
             }
         }
-        world.advance(Nanos::from_secs(200), no_more_than_wanted);
+        world.advance(Nanos::from_secs(200), assert_within_desired_count);
         for node in world.state.nodes().filter(|node| node.is_drained()) {
             prop_assert_eq!(world.state.usage(node.id).present, 0, "not drained");
         }
     }
 
     #[test]
-    fn rebalancing_evens_out_and_ends(
+    fn rebalancing_converges_to_an_even_spread(
         seed in any::<u64>(),
         mut shape in shape(),
         replicas in 1..9u64,
@@ -212,7 +212,7 @@ proptest! {
         }));
         let allowed = u64::from(!shape.start_first);
         world.advance(Nanos::from_secs(400), |world| {
-            no_more_than_wanted(world);
+            assert_within_desired_count(world);
             let up = live(&world.state, id).filter(|task| world.agents.runs(task.id)).count() as u64;
             assert!(up + allowed >= replicas, "{up} of {replicas} up, {allowed} may be down");
         });
@@ -220,7 +220,7 @@ proptest! {
         // Each task moves at most once, because only the initial imbalance has to be corrected.
         prop_assert!(done <= replicas, "{done} moves of {replicas} tasks");
         if !shape.spread {
-            even(&world, id);
+            assert_balanced(&world, id);
         }
         world.advance(Nanos::from_secs(400), |_| {});
         prop_assert_eq!(*moves.borrow(), done, "it does not end");
@@ -239,7 +239,7 @@ proptest! {
         for n in 0..nodes {
             world.add_node(&Machine::named(&format!("n{}", n + 2)));
         }
-        let mut words = crate::specs::Words::new();
+        let mut words = crate::specs::Settings::new();
         words.insert("replicas".to_owned(), others.to_string());
         world.create_service(spec("other", &words));
         world.advance(Nanos::from_secs(4), |_| {});
@@ -250,17 +250,17 @@ proptest! {
         world.create_service(spec("web", &words));
         world.advance(Nanos::from_secs(4), |_| {});
         let web = world.state.find_service("web").expect("the service").id;
-        even(&world, web);
+        assert_balanced(&world, web);
         for count in &counts[1..] {
             words.insert("replicas".to_owned(), count.to_string());
             world.change_service(web, ServiceChange::Spec(spec("web", &words)));
             world.advance(Nanos::from_secs(5), |_| {});
-            even(&world, web);
+            assert_balanced(&world, web);
         }
         words.insert("image".to_owned(), "app:2".to_owned());
         world.change_service(web, ServiceChange::Spec(spec("web", &words)));
         world.advance(Nanos::from_secs(60), |_| {});
-        even(&world, web);
+        assert_balanced(&world, web);
     }
 }
 
@@ -290,7 +290,7 @@ fn outcome(world: &World, service: ServiceId) -> String {
 }
 
 /// While an update waits at a step, no more slots have the new spec than the step allows.
-fn within_its_step(world: &World, service: ServiceId) {
+fn assert_within_step(world: &World, service: ServiceId) {
     let found = world.state.service(service).expect("the service");
     let Some(rollout) = found
         .rollout
@@ -318,7 +318,7 @@ fn within_its_step(world: &World, service: ServiceId) {
 }
 
 /// No node has two tasks more than another.
-fn even(world: &World, service: ServiceId) {
+fn assert_balanced(world: &World, service: ServiceId) {
     let counts: Vec<usize> = world
         .state
         .nodes()

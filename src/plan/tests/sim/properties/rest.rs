@@ -24,7 +24,7 @@ pub(super) fn rollouts_end(world: &World) {
             service.spec.update_policy()
         };
         let ends = policy.progress_deadline.is_some() && !service.stopped;
-        let awaits = rollout.hold == Some(Hold::Promotion) || follows(world, service);
+        let awaits = rollout.hold == Some(Hold::Promotion) || waits_for_dependency(world, service);
         assert!(
             !ends || awaits || !rollout.state.is_active(),
             "the rollout never finishes: {rollout:#?}"
@@ -33,7 +33,7 @@ pub(super) fn rollouts_end(world: &World) {
 }
 
 /// Returns whether a rollout reports that it is waiting for another service.
-fn follows(world: &World, service: &Service) -> bool {
+fn waits_for_dependency(world: &World, service: &Service) -> bool {
     waits(&world.state, service.id, world.now)
         .iter()
         .any(|wait| matches!(wait, Wait::Dependency(_)))
@@ -41,7 +41,7 @@ fn follows(world: &World, service: &Service) -> bool {
 
 /// Once the cluster has healed, each task runs or reports why it does not, and a rollout stays
 /// active only if it has something to wait for.
-pub(super) fn comes_to_rest(world: &World) {
+pub(super) fn assert_converged(world: &World) {
     for service in world.state.services() {
         crate::jobs::rest(world, service);
         let mut waiting = false;
@@ -57,7 +57,7 @@ pub(super) fn comes_to_rest(world: &World) {
             .rollout
             .as_ref()
             .is_some_and(|rollout| rollout.state.is_active());
-        let held = follows(world, service)
+        let held = waits_for_dependency(world, service)
             || service
                 .rollout
                 .as_ref()
@@ -101,7 +101,7 @@ fn complete(service: &Service, world: &World) {
 
 /// The reasons recorded for an unschedulable task match the results of filtering each node
 /// individually.
-pub(super) fn reasons_are_the_nodes_own(world: &World) {
+pub(super) fn assert_reasons_match_filters(world: &World) {
     for service in world.state.services() {
         let explanation = explain(&world.state, service.id, world.now);
         for waiting in &explanation.waiting {
@@ -120,7 +120,7 @@ pub(super) fn reasons_are_the_nodes_own(world: &World) {
 }
 
 /// Replaying the same commands produces the same state, byte for byte.
-pub(super) fn replays(world: &World) {
+pub(super) fn assert_replay_is_deterministic(world: &World) {
     let mut state = State::default();
     for (place, command) in world.log.iter().enumerate() {
         state.apply(place as u64 + 1, command.clone());

@@ -17,13 +17,13 @@ use swarmr_state::objects::task::{TaskState, Waiting};
 use super::always::no_overcommitment;
 use super::guarantees::{check_plan, is_tainted};
 use super::live;
-use super::rest::{reasons_are_the_nodes_own, replays};
-use crate::apart::keeps_apart;
-use crate::history::{Event, equipped, event};
+use super::rest::{assert_reasons_match_filters, assert_replay_is_deterministic};
+use crate::apart::assert_anti_affinity;
+use crate::history::{Event, event, host_with_devices};
 use crate::jobs::Jobs;
 use crate::rounds::part;
 use crate::shapes::shape;
-use crate::specs::{Words, spec};
+use crate::specs::{Settings, spec};
 use crate::world::World;
 
 const PREFIXES: [&str; 3] = ["", "a_", "b_"];
@@ -31,7 +31,7 @@ const PREFIXES: [&str; 3] = ["", "a_", "b_"];
 #[derive(Debug, Clone)]
 enum Step {
     Cluster(Box<Event>),
-    Create(&'static str, Words),
+    Create(&'static str, Settings),
     Namespace(&'static str, &'static str),
     Taint(usize, &'static str, bool),
     Ready(usize, bool),
@@ -123,7 +123,7 @@ fn step() -> impl Strategy<Value = Step> {
 impl World {
     fn take_step(&mut self, step: &Step, mut seen: impl FnMut(&Self)) {
         match step {
-            Step::Cluster(event) => return self.happen(event, seen),
+            Step::Cluster(event) => return self.apply_event(event, seen),
             Step::Create(prefix, words) => {
                 let name = format!("{prefix}s{}", self.id());
                 self.create_service(spec(&name, words));
@@ -148,7 +148,7 @@ impl World {
 
 /// No task stays on a node that evicts it, and no slot of an ordered service runs two containers.
 /// Only draining a node that is down declares its containers gone.
-fn tasks_are_where_they_may_be(world: &World, declared_gone: &mut BTreeSet<TaskId>) {
+fn assert_valid_placement(world: &World, declared_gone: &mut BTreeSet<TaskId>) {
     let state = &world.state;
     let mut running = BTreeMap::new();
     for service in state.services() {
@@ -194,7 +194,7 @@ fn run(seed: u64, nodes: usize, first: &[Step], steps: &[Step]) {
     let mut world = World::new(seed);
     world.agents.jitter(seed);
     for n in 0..nodes {
-        world.add_node(&equipped(&format!("n{}", n + 2)));
+        world.add_node(&host_with_devices(&format!("n{}", n + 2)));
     }
     for name in ["a", "b"] {
         world.write_namespace(name, &[]);
@@ -202,7 +202,7 @@ fn run(seed: u64, nodes: usize, first: &[Step], steps: &[Step]) {
     let victims = Rc::new(Cell::new(0));
     let counted = victims.clone();
     world.watch_plans(Box::new(move |state, plan| {
-        keeps_apart(state, plan);
+        assert_anti_affinity(state, plan);
         check_plan(state, plan);
         let preempts = |change: &&Change| matches!(change, Change::Preempt { .. });
         counted.set(counted.get() + plan.changes.iter().filter(preempts).count());
@@ -212,7 +212,7 @@ fn run(seed: u64, nodes: usize, first: &[Step], steps: &[Step]) {
     let mut check = |world: &World| {
         no_overcommitment(world);
         jobs.check(world);
-        tasks_are_where_they_may_be(world, &mut declared_gone);
+        assert_valid_placement(world, &mut declared_gone);
     };
     let settle = Step::Cluster(Box::new(Event::Advance(11)));
     for step in first.iter().chain([&settle]).chain(steps) {
@@ -225,8 +225,8 @@ fn run(seed: u64, nodes: usize, first: &[Step], steps: &[Step]) {
     world.advance(Nanos::from_secs(100), &mut check);
     assert_eq!(victims.get(), before, "preemption does not end");
     everything_runs_or_has_a_reason(&world);
-    reasons_are_the_nodes_own(&world);
-    replays(&world);
+    assert_reasons_match_filters(&world);
+    assert_replay_is_deterministic(&world);
 }
 
 #[test]

@@ -7,10 +7,10 @@ use proptest::test_runner::TestRunner;
 use swarmr_spec::{Nanos, NodeId, ServiceSpec};
 use swarmr_state::objects::volume::VolumeAction;
 
-use super::rest::replays;
-use crate::history::{Event, equipped, event};
+use super::rest::assert_replay_is_deterministic;
+use crate::history::{Event, event, host_with_devices};
 use crate::rounds::part;
-use crate::specs::{Words, spec};
+use crate::specs::{Settings, spec};
 use crate::world::World;
 
 const VOLUMES: [&str; 4] = ["data", "wal", "s1", "s2"];
@@ -40,7 +40,7 @@ fn services() -> [ServiceSpec; 3] {
         let words = words
             .iter()
             .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        spec(name, &words.collect::<Words>())
+        spec(name, &words.collect::<Settings>())
     };
     [
         service("db", &[("mount", "data;wal")]),
@@ -74,7 +74,7 @@ fn run(seed: u64, steps: &[Step]) {
     let mut world = World::new(seed);
     world.agents.jitter(seed);
     for name in ["n2", "n3"] {
-        world.add_node(&equipped(name));
+        world.add_node(&host_with_devices(name));
     }
     for service in services() {
         world.create_service(service);
@@ -85,7 +85,7 @@ fn run(seed: u64, steps: &[Step]) {
     for step in steps {
         let nodes: Vec<NodeId> = world.state.nodes().map(|node| node.id).collect();
         match step {
-            Step::Cluster(event) => world.happen(event, data_is_intact),
+            Step::Cluster(event) => world.apply_event(event, data_is_intact),
             Step::Move(volume, node) => {
                 let to = nodes[node % nodes.len()];
                 world.change_volume(VOLUMES[*volume], VolumeAction::Move { to });
@@ -105,7 +105,7 @@ fn run(seed: u64, steps: &[Step]) {
     world.heal();
     world.advance(Nanos::from_secs(60), data_is_intact);
     assert_eq!(world.state.volume_moves().count(), 0, "a move never ends");
-    replays(&world);
+    assert_replay_is_deterministic(&world);
 }
 
 #[test]

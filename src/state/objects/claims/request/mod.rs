@@ -137,9 +137,9 @@ impl<'a> ResourceRequest<'a> {
         }
         let by_id = |request: &DeviceRequest| !request.device_ids.is_empty();
         for chosen in [true, false] {
-            for (place, request) in self.requests.iter().enumerate() {
+            for (index, request) in self.requests.iter().enumerate() {
                 if by_id(request) == chosen {
-                    allocator.request(place, request);
+                    allocator.request(index, request);
                 }
             }
         }
@@ -203,8 +203,8 @@ impl<'a> Allocator<'a> {
             let given = GenericResource::discrete(kind, asked);
             self.claims.generic.push(given);
         } else if names >= asked {
-            let wanted = usize::try_from(asked).unwrap_or(0);
-            self.claims.generic.extend(named.into_iter().take(wanted));
+            let needed = usize::try_from(asked).unwrap_or(0);
+            self.claims.generic.extend(named.into_iter().take(needed));
         } else {
             self.short.push(Shortage::Generic {
                 kind: kind.to_owned(),
@@ -235,11 +235,11 @@ impl<'a> Allocator<'a> {
             return;
         }
         for device in covered() {
-            self.give(device, None);
+            self.assign_device(device, None);
         }
     }
 
-    fn request(&mut self, place: usize, request: &DeviceRequest) {
+    fn request(&mut self, index: usize, request: &DeviceRequest) {
         let node = self.node;
         let fitting = || {
             node.devices
@@ -248,7 +248,7 @@ impl<'a> Allocator<'a> {
         };
         for id in &request.device_ids {
             match fitting().find(|device| device.id == *id) {
-                Some(device) if self.leaves(device) => self.give(device, Some(place)),
+                Some(device) if self.leaves(device) => self.assign_device(device, Some(index)),
                 found => self.short.push(Shortage::Device {
                     name: format!("{}={id}", request.kind()),
                     exists: found.is_some(),
@@ -262,8 +262,8 @@ impl<'a> Allocator<'a> {
         let all = fitting().count();
         // A request for all devices needs at least one.
         let asked = usize::try_from(request.count).ok();
-        let wanted = asked.unwrap_or_else(|| all.max(1));
-        if free.len() < wanted {
+        let needed = asked.unwrap_or_else(|| all.max(1));
+        if free.len() < needed {
             self.short.push(Shortage::Devices {
                 kind: request.kind().to_owned(),
                 asked,
@@ -271,8 +271,8 @@ impl<'a> Allocator<'a> {
             });
             return;
         }
-        for device in free.into_iter().take(wanted) {
-            self.give(device, Some(place));
+        for device in free.into_iter().take(needed) {
+            self.assign_device(device, Some(index));
         }
     }
 
@@ -284,7 +284,7 @@ impl<'a> Allocator<'a> {
                     .contains(&(device.kind.as_str(), device.id.as_str())))
     }
 
-    fn give(&mut self, device: &'a Device, request: Option<usize>) {
+    fn assign_device(&mut self, device: &'a Device, request: Option<usize>) {
         self.given.insert((&device.kind, &device.id));
         self.claims.devices.push(ClaimedDevice {
             kind: device.kind.clone(),

@@ -83,7 +83,7 @@ fn ids(claims: &[Claims]) -> Vec<Vec<&str>> {
 }
 
 #[test]
-fn counted_resources_are_given_by_number() {
+fn discrete_resources_are_allocated_by_count() {
     let (given, short) = fill(&reserving(vec![GenericResource::discrete("ssd", 2)]));
     assert_eq!(given.len(), 1);
     assert_eq!(given[0].generic, [GenericResource::discrete("ssd", 2)]);
@@ -91,7 +91,7 @@ fn counted_resources_are_given_by_number() {
 }
 
 #[test]
-fn named_resources_are_given_by_name() {
+fn named_resources_are_allocated_by_name() {
     let (given, short) = fill(&reserving(vec![GenericResource::discrete("card", 1)]));
     let names: Vec<_> = given.iter().flat_map(|claims| &claims.generic).collect();
     assert_eq!(
@@ -124,7 +124,7 @@ fn named_resource_is_not_also_assigned_by_count() {
 }
 
 #[test]
-fn devices_are_given_one_by_one() {
+fn devices_are_allocated_individually() {
     let request = |count| {
         extended(Extension {
             device_requests: vec![DeviceRequest::gpus(count)],

@@ -10,7 +10,7 @@ use testhosts::{Hosts, IMAGE_TOOLS, IMAGE_WEB_1, Probe, Setup, eventually};
 const SOON: Duration = Duration::from_secs(20);
 
 #[test]
-fn hosts_run_engines_that_a_client_on_the_wire_can_reach() -> Result<()> {
+fn hosts_run_engines_reachable_from_external_client() -> Result<()> {
     let hosts = Hosts::with_engines(&Setup::engines(2))?;
     let run = ["run", "-d", "--name", "web", "-p", "8080:80", IMAGE_WEB_1];
     hosts.each(|host| host.docker(&run)?.ok())?;
@@ -126,8 +126,8 @@ fn a_probe_that_holds_back_still_counts_what_is_never_answered() -> Result<()> {
     let host = &hosts[0];
     host.sh("iptables --insert INPUT --protocol tcp --dport 80 --jump DROP")?
         .ok()?;
-    let probe = Probe::start(hosts.client(), Vec::new(), 1000)?.at_most_under_way(1);
-    probe.aim(vec![SocketAddr::new(IpAddr::V4(host.address()), 80)]);
+    let probe = Probe::start(hosts.client(), Vec::new(), 1000)?.with_max_in_flight(1);
+    probe.set_targets(vec![SocketAddr::new(IpAddr::V4(host.address()), 80)]);
     let window = eventually("a request is sent", SOON, || {
         let window = probe.take()?;
         ensure!(window.sent > 0, "{window}");

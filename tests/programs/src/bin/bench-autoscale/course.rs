@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use testhosts::{Probe, quantile};
 
-use crate::stage::{Stage, Tasks, WAIT_LIMIT};
+use crate::stage::{Tasks, Testbed, WAIT_LIMIT};
 
 /// Length of one sample.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Interval for polling the task counts.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The observations of one interval.
 #[derive(Debug)]
@@ -30,8 +30,8 @@ pub(crate) struct Sample {
 /// An event and its time relative to the start of the run.
 pub(crate) type Note = (Duration, &'static str);
 
-pub(crate) struct Course<'a> {
-    stage: &'a Stage,
+pub(crate) struct LoadRun<'a> {
+    stage: &'a Testbed,
     probe: Probe,
     begin: Instant,
     /// The scheduled end of the last interval.
@@ -67,9 +67,9 @@ impl Sample {
     }
 }
 
-impl<'a> Course<'a> {
+impl<'a> LoadRun<'a> {
     /// Starts sending `per_second` requests per second, round robin to all hosts.
-    pub(crate) fn start(stage: &'a Stage, per_second: u32) -> Result<Self> {
+    pub(crate) fn start(stage: &'a Testbed, per_second: u32) -> Result<Self> {
         let tasks = stage.tasks()?;
         let probe = Probe::start(stage.hosts.client(), stage.ports(), per_second)?;
         let begin = Instant::now();
@@ -109,11 +109,11 @@ impl<'a> Course<'a> {
     }
 
     /// Stops sending and waits until no task is left. Returns how long that took.
-    pub(crate) fn rest(&mut self) -> Result<Duration> {
+    pub(crate) fn wait_for_scale_to_zero(&mut self) -> Result<Duration> {
         self.probe.set_rate(0);
         let begin = Instant::now();
         let mut changed = None;
-        while self.tasks.wanted + self.tasks.running > 0 {
+        while self.tasks.desired + self.tasks.running > 0 {
             ensure!(
                 begin.elapsed() < WAIT_LIMIT,
                 "there are no requests, but there are still {:?}",
@@ -137,7 +137,7 @@ impl<'a> Course<'a> {
             }
             self.tasks = tasks;
             let left = self.due.saturating_duration_since(Instant::now());
-            thread::sleep(left.min(LOOK_EVERY));
+            thread::sleep(left.min(POLL_INTERVAL));
         }
         let at = self.begin.elapsed();
         let before = self.samples.last().map_or(Duration::ZERO, |it| it.at);

@@ -14,9 +14,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
-use testhosts::{Words, bench, needs_program};
+use testhosts::{ArgParser, bench, require_program};
 
-use stage::Stage;
+use stage::Testbed;
 
 /// The command-line options.
 struct Options {
@@ -29,13 +29,13 @@ fn main() -> ExitCode {
 }
 
 fn run(options: &Options) -> Result<()> {
-    let stage = Stage::new(&options.swarmr)?;
-    let outcome = stage.hosts.explain(scenario::play(&stage))?;
+    let testbed = Testbed::new(&options.swarmr)?;
+    let outcome = testbed.hosts.explain(scenario::run(&testbed))?;
     let mut report = outcome.report()?;
     if options.json {
         outcome.add_samples(&mut report);
     } else {
-        println!("{}", table::draw(&outcome.samples, &outcome.notes));
+        println!("{}", table::render(&outcome.samples, &outcome.notes));
         for (when, output) in &outcome.explained {
             println!("`swarmr service explain web` {when}:\n{output}\n");
         }
@@ -50,18 +50,18 @@ fn options() -> Result<Option<Options>> {
         json: false,
         swarmr: PathBuf::new(),
     };
-    let mut words = Words::given();
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = ArgParser::from_env();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "--help" => {
                 println!("usage: bench-autoscale [--json] --swarmr FILE");
                 return Ok(None);
             }
             "--json" => options.json = true,
-            "--swarmr" => options.swarmr = words.file(&word)?,
-            _ => bail!("unknown word {word}; --help shows what there is"),
+            "--swarmr" => options.swarmr = args.file(&arg)?,
+            _ => bail!("unknown word {arg}; --help shows what there is"),
         }
     }
-    needs_program(&options.swarmr)?;
+    require_program(&options.swarmr)?;
     Ok(Some(options))
 }

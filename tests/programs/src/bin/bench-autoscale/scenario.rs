@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use testhosts::Report;
 
-use crate::course::{Course, Note, Sample};
-use crate::stage::Stage;
+use crate::course::{LoadRun, Note, Sample};
+use crate::stage::Testbed;
 
 /// Request rates per second that need one task and eight tasks.
-const CALM: u32 = 20;
-const HIGH: u32 = 195;
+const LOW_RATE: u32 = 20;
+const HIGH_RATE: u32 = 195;
 
 pub(crate) struct Outcome {
     pub(crate) samples: Vec<Sample>,
@@ -26,28 +26,28 @@ pub(crate) struct Outcome {
     wake: Duration,
 }
 
-pub(crate) fn play(stage: &Stage) -> Result<Outcome> {
+pub(crate) fn run(testbed: &Testbed) -> Result<Outcome> {
     let seconds = Duration::from_secs;
-    let mut course = Course::start(stage, CALM)?;
+    let mut course = LoadRun::start(testbed, LOW_RATE)?;
     let mut up = Vec::new();
     let mut down = Vec::new();
     course.note("calm");
-    course.send(CALM, seconds(12))?;
+    course.send(LOW_RATE, seconds(12))?;
     course.note("steps");
     up.extend(course.send(60, seconds(20))?);
     up.extend(course.send(120, seconds(20))?);
     let died = thread::scope(|scope| {
-        let losing = scope.spawn(|| stage.lose_leader());
-        up.extend(course.send(HIGH, seconds(24))?);
+        let losing = scope.spawn(|| testbed.kill_leader());
+        up.extend(course.send(HIGH_RATE, seconds(24))?);
         losing.join().unwrap_or_else(|_| Err(anyhow!("panicked")))
     });
     course.note_at(died.context("lose the leader")?, "the leader dies");
-    let highest = stage.explain()?;
+    let highest = testbed.explain()?;
     course.note("calm");
-    down.extend(course.send(CALM, seconds(40))?);
+    down.extend(course.send(LOW_RATE, seconds(40))?);
     course.note("a spike");
-    course.send(HIGH, seconds(12))?;
-    course.send(CALM, seconds(8))?;
+    course.send(HIGH_RATE, seconds(12))?;
+    course.send(LOW_RATE, seconds(8))?;
     // The sawtooth's period is shorter than the scale-down delay.
     course.note("a saw");
     for _tooth in 0..4 {
@@ -56,14 +56,14 @@ pub(crate) fn play(stage: &Stage) -> Result<Outcome> {
         }
     }
     course.note("no requests");
-    down.push(course.rest()?);
-    let wake = stage.wake().context("wake the service")?;
+    down.push(course.wait_for_scale_to_zero()?);
+    let wake = testbed.wake().context("wake the service")?;
     Ok(Outcome {
         samples: course.samples,
         notes: course.notes,
         explained: [
             ("at the highest load", highest),
-            ("at the end", stage.explain()?),
+            ("at the end", testbed.explain()?),
         ],
         up,
         down,
@@ -79,14 +79,14 @@ impl Outcome {
         let seconds = |times: &[Duration]| times.iter().map(Duration::as_secs_f64).collect();
         let latency = |share| whole.latency_ms(share).context("nothing was answered");
         let mut report = Report::default();
-        report.alone("requests", "count", vec![whole.sent as f64]);
-        report.alone("lost_requests", "count", vec![whole.failed as f64]);
-        report.alone("settle_up_s", "s", seconds(&self.up));
-        report.alone("settle_down_s", "s", seconds(&self.down));
-        report.alone("latency_p50", "ms", vec![latency(0.5)?]);
-        report.alone("latency_p99", "ms", vec![latency(0.99)?]);
-        report.alone("replicas_most", "count", vec![most.unwrap_or(0) as f64]);
-        report.alone("wake", "ms", vec![self.wake.as_secs_f64() * 1_000.0]);
+        report.add("requests", "count", vec![whole.sent as f64]);
+        report.add("lost_requests", "count", vec![whole.failed as f64]);
+        report.add("settle_up_s", "s", seconds(&self.up));
+        report.add("settle_down_s", "s", seconds(&self.down));
+        report.add("latency_p50", "ms", vec![latency(0.5)?]);
+        report.add("latency_p99", "ms", vec![latency(0.99)?]);
+        report.add("replicas_most", "count", vec![most.unwrap_or(0) as f64]);
+        report.add("wake", "ms", vec![self.wake.as_secs_f64() * 1_000.0]);
         Ok(report)
     }
 
@@ -94,11 +94,11 @@ impl Outcome {
     pub(crate) fn add_samples(&self, report: &mut Report) {
         for sample in &self.samples {
             let at = format!("at_{:.0}s", sample.at.as_secs_f64());
-            report.alone(&format!("load_{at}"), "1/s", vec![sample.load()]);
+            report.add(&format!("load_{at}"), "1/s", vec![sample.load()]);
             let running = sample.tasks.running as f64;
-            report.alone(&format!("replicas_{at}"), "count", vec![running]);
+            report.add(&format!("replicas_{at}"), "count", vec![running]);
             if let Some(latency) = sample.latency_ms(0.99) {
-                report.alone(&format!("latency_p99_{at}"), "ms", vec![latency]);
+                report.add(&format!("latency_p99_{at}"), "ms", vec![latency]);
             }
         }
     }

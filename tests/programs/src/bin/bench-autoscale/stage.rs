@@ -19,30 +19,30 @@ const WINDOW_S: u64 = 15;
 /// Timeout for any condition that is waited for.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(90);
 /// Timeout for one response from a manager.
-const ANSWER: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a response from a service that is scaled to zero.
-const AWAKE_WITHIN: Duration = Duration::from_secs(30);
+const WAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay after which systemd restarts a daemon.
 const RESTART: Duration = Duration::from_secs(1);
 
-pub(crate) struct Stage {
+pub(crate) struct Testbed {
     pub(crate) hosts: Hosts,
 }
 
 /// The service's desired and running task counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Tasks {
-    pub(crate) wanted: usize,
+    pub(crate) desired: usize,
     pub(crate) running: usize,
 }
 
-impl Stage {
+impl Testbed {
     pub(crate) fn new(swarmr: &Path) -> Result<Self> {
         let hosts = Hosts::with_engines(&Setup::swarmr(HOSTS, swarmr))?;
-        let stage = Self { hosts };
-        let made = stage.form().and_then(|()| stage.serve());
-        stage.hosts.explain(made)?;
-        Ok(stage)
+        let testbed = Self { hosts };
+        let result = testbed.form().and_then(|()| testbed.serve());
+        testbed.hosts.explain(result)?;
+        Ok(testbed)
     }
 
     fn form(&self) -> Result<()> {
@@ -57,8 +57,8 @@ impl Stage {
         }
         eventually("the managers are stable", WAIT_LIMIT, || {
             let managers = usize::from(HOSTS);
-            let api = first.swarmr_api()?.within(ANSWER);
-            api.at_rest(managers, managers)
+            let api = first.swarmr_api()?.within(RESPONSE_TIMEOUT);
+            api.ensure_stable(managers, managers)
         })
     }
 
@@ -75,7 +75,7 @@ impl Stage {
         Apps::new(self.hosts.iter(), 80).wait(1, WAIT_LIMIT)?;
         for port in self.ports() {
             eventually("the published port answers", WAIT_LIMIT, || {
-                self.hosts.client().get(port, "/", ANSWER)
+                self.hosts.client().get(port, "/", RESPONSE_TIMEOUT)
             })?;
         }
         let settings =
@@ -102,7 +102,10 @@ impl Stage {
     /// Returns the task counts from the first manager that responds.
     pub(crate) fn tasks(&self) -> Result<Tasks> {
         eventually("a manager returns the service", WAIT_LIMIT, || {
-            let output = self.hosts.iter().find_map(|host| tasks_by(host).ok());
+            let output = self
+                .hosts
+                .iter()
+                .find_map(|host| task_counts_from(host).ok());
             output.context("none does")
         })
     }
@@ -114,13 +117,16 @@ impl Stage {
 
     /// Kills the leader's daemon while tasks are being added, and restarts it as systemd would.
     /// Returns the time of the kill.
-    pub(crate) fn lose_leader(&self) -> Result<Instant> {
+    pub(crate) fn kill_leader(&self) -> Result<Instant> {
         eventually("tasks are added", WAIT_LIMIT, || {
             let tasks = self.tasks()?;
-            ensure!(tasks.running < tasks.wanted, "{tasks:?}");
+            ensure!(tasks.running < tasks.desired, "{tasks:?}");
             Ok(())
         })?;
-        let leader = self.hosts[0].swarmr_api()?.within(ANSWER).leader()?;
+        let leader = self.hosts[0]
+            .swarmr_api()?
+            .within(RESPONSE_TIMEOUT)
+            .leader()?;
         let leader = self.hosts.by_address(&leader.to_string());
         let leader = leader.context("the leader's address is no host's")?;
         leader.kill_daemon()?;
@@ -136,26 +142,26 @@ impl Stage {
         Apps::new(self.hosts.iter(), 80).wait(0, WAIT_LIMIT)?;
         let port = SocketAddr::from((self.hosts[0].address(), WEB_PORT));
         let begin = Instant::now();
-        let reply = self.hosts.client().get(port, "/", AWAKE_WITHIN)?;
+        let reply = self.hosts.client().get(port, "/", WAKE_TIMEOUT)?;
         let held = begin.elapsed();
         ensure!(reply.status == 200, "status {}", reply.status);
         Ok(held)
     }
 }
 
-fn tasks_by(host: &Host) -> Result<Tasks> {
-    let api = host.swarmr_api()?.within(ANSWER);
+fn task_counts_from(host: &Host) -> Result<Tasks> {
+    let api = host.swarmr_api()?.within(RESPONSE_TIMEOUT);
     let services = api.get("/services?status=true")?;
     let count = |name: &str| {
         let count = services[0]["ServiceStatus"][name].as_u64();
         anyhow::Ok(usize::try_from(count.context("no service")?)?)
     };
     Ok(Tasks {
-        wanted: count("DesiredTasks")?,
+        desired: count("DesiredTasks")?,
         running: count("RunningTasks")?,
     })
 }
 
-fn swarmr(host: &Host, words: &[&str]) -> Result<String> {
-    host.swarmr(words).and_then(Output::ok)
+fn swarmr(host: &Host, args: &[&str]) -> Result<String> {
+    host.swarmr(args).and_then(Output::ok)
 }

@@ -7,17 +7,17 @@ use crate::course::{Note, Sample};
 use crate::stage::{MOST, PER_TASK};
 
 /// Samples per line.
-const A_LINE: usize = 2;
+const SAMPLES_PER_LINE: usize = 2;
 
 /// Renders one line for every few seconds: load, tasks, latencies, lost requests, and a bar of the
 /// tasks.
-pub(crate) fn draw(samples: &[Sample], notes: &[Note]) -> String {
+pub(crate) fn render(samples: &[Sample], notes: &[Note]) -> String {
     let mut text = format!(
         "A task for each {PER_TASK} requests/s: # needed, . missing, o not needed\n   \
          s  requests/s  tasks  p50 ms  p99 ms  lost\n"
     );
     let mut begin = Duration::ZERO;
-    for sample in samples.chunks(A_LINE).filter_map(Sample::merge) {
+    for sample in samples.chunks(SAMPLES_PER_LINE).filter_map(Sample::merge) {
         let happened = notes
             .iter()
             .filter(|(at, _)| (begin..sample.at).contains(at));
@@ -34,7 +34,7 @@ fn line(sample: &Sample) -> String {
         let latency = sample.latency_ms(share);
         latency.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1}"))
     };
-    let tasks = format!("{}/{}", sample.tasks.running, sample.tasks.wanted);
+    let tasks = format!("{}/{}", sample.tasks.running, sample.tasks.desired);
     format!(
         "{:4.0}  {:10.0}  {tasks:>5}  {:>6}  {:>6}  {:4}  {:MOST$}",
         sample.at.as_secs_f64(),
@@ -42,12 +42,12 @@ fn line(sample: &Sample) -> String {
         latency(0.5),
         latency(0.99),
         sample.failed,
-        curve(sample)
+        task_bar(sample)
     )
 }
 
 /// Renders one character for each task that is running or needed.
-fn curve(sample: &Sample) -> String {
+fn task_bar(sample: &Sample) -> String {
     let needed = (sample.load() / f64::from(PER_TASK)).ceil() as usize;
     let running = sample.tasks.running;
     let missing = needed.saturating_sub(running);
@@ -64,7 +64,10 @@ mod tests {
         Sample {
             at: Duration::from_secs(at_s),
             length: Duration::from_secs(2),
-            tasks: Tasks { wanted: 3, running },
+            tasks: Tasks {
+                desired: 3,
+                running,
+            },
             sent,
             failed: sent - took_ms.len(),
             took: took_ms.iter().copied().map(Duration::from_millis).collect(),
@@ -84,7 +87,7 @@ mod tests {
             (Duration::from_secs(3), "a loss"),
             (Duration::from_secs(4), "calm"),
         ];
-        let text = draw(&samples, &notes);
+        let text = render(&samples, &notes);
         let lines: Vec<_> = text.lines().skip(1).collect();
         assert_eq!(
             lines,

@@ -10,18 +10,18 @@ use anyhow::{Result, ensure};
 use testhosts::{Client, Host, WEB_PORT};
 
 /// Pause between two attempts on one host.
-const BETWEEN: Duration = Duration::from_millis(10);
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(10);
 /// Connect timeout. An attempt that takes longer went to a lost backend.
 const DEADLINE: Duration = Duration::from_millis(150);
 
-pub(crate) struct Connects {
+pub(crate) struct ConnectProbe {
     /// The start time of each failed attempt.
     lost: Arc<Mutex<Vec<Instant>>>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
 
-impl Connects {
+impl ConnectProbe {
     pub(crate) fn start<'a>(client: &Client, to: impl Iterator<Item = &'a Host>) -> Result<Self> {
         let lost = Arc::new(Mutex::new(Vec::new()));
         let stop = Arc::new(AtomicBool::new(false));
@@ -54,7 +54,7 @@ impl Connects {
 
     /// Returns the start time of the last failed attempt after `since`, or `since` if there was
     /// none.
-    pub(crate) fn last_lost(&self, since: Instant) -> Result<Instant> {
+    pub(crate) fn last_failure(&self, since: Instant) -> Result<Instant> {
         let lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
         let early = lost.iter().filter(|at| **at < since - DEADLINE).count();
         ensure!(
@@ -65,7 +65,7 @@ impl Connects {
     }
 }
 
-impl Drop for Connects {
+impl Drop for ConnectProbe {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::SeqCst);
         for thread in self.threads.drain(..) {
@@ -81,6 +81,6 @@ fn attempt_until(stop: &AtomicBool, target: SocketAddr, lost: &Mutex<Vec<Instant
             let mut lost = lost.lock().unwrap_or_else(PoisonError::into_inner);
             lost.push(begun);
         }
-        thread::sleep(BETWEEN);
+        thread::sleep(ATTEMPT_INTERVAL);
     }
 }

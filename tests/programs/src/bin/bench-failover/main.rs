@@ -17,10 +17,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::Signal;
-use testhosts::{Host, Words, bench, needs_program, quantile};
+use testhosts::{ArgParser, Host, bench, quantile, require_program};
 
-use connects::Connects;
-use stage::{Stage, Victim};
+use connects::ConnectProbe;
+use stage::{Testbed, Victim};
 use steps::Steps;
 
 struct Options {
@@ -48,40 +48,40 @@ fn options() -> Result<Option<Options>> {
         swarmr: PathBuf::new(),
         log_level: None,
     };
-    let mut words = Words::given();
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = ArgParser::from_env();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "--json" => options.json = true,
-            "--kills" => options.kills = words.number(&word)?,
+            "--kills" => options.kills = args.number(&arg)?,
             "--leaders" => options.leaders = true,
-            "--loss" => options.loss = words.seconds(&word)?,
-            "--swarmr" => options.swarmr = words.file(&word)?,
-            "--log-level" => options.log_level = Some(words.value(&word)?),
+            "--loss" => options.loss = args.seconds(&arg)?,
+            "--swarmr" => options.swarmr = args.file(&arg)?,
+            "--log-level" => options.log_level = Some(args.value(&arg)?),
             other => bail!(
                 "unknown option {other}; there are --json, --kills N, --leaders, --loss SECONDS, \
                  --log-level LEVEL and --swarmr PATH"
             ),
         }
     }
-    needs_program(&options.swarmr)?;
+    require_program(&options.swarmr)?;
     Ok(Some(options))
 }
 
 fn run(options: &Options) -> Result<()> {
     let level = options.log_level.as_deref().unwrap_or("info");
-    let stage = Stage::new(&options.swarmr, level)?;
-    let result = measure(options, &stage);
+    let testbed = Testbed::new(&options.swarmr, level)?;
+    let result = measure(options, &testbed);
     if options.log_level.is_some() {
-        eprintln!("{}", stage.hosts.logs());
+        eprintln!("{}", testbed.hosts.logs());
     }
-    stage.hosts.explain(result)
+    testbed.hosts.explain(result)
 }
 
-fn measure(options: &Options, stage: &Stage) -> Result<()> {
+fn measure(options: &Options, testbed: &Testbed) -> Result<()> {
     let mut times = Times::default();
-    let alarms = stage.alarms();
-    stops(stage)?;
-    loss(stage, options.loss)?;
+    let alarms = testbed.alarms();
+    pause_daemons(testbed)?;
+    loss(testbed, options.loss)?;
     let false_alarms = alarms.take()?;
     eprintln!("{false_alarms} false alarms");
     for kill in 0..options.kills {
@@ -91,9 +91,9 @@ fn measure(options: &Options, stage: &Stage) -> Result<()> {
             1 => Victim::Worker,
             _ => Victim::Manager,
         };
-        round(stage, victim, &mut times).with_context(|| format!("kill {}", kill + 1))?;
+        round(testbed, victim, &mut times).with_context(|| format!("kill {}", kill + 1))?;
     }
-    let starts = stage.engine_starts()?;
+    let starts = testbed.engine_starts()?;
     print(options.json, "false_alarms", "count", false_alarms as f64);
     for (name, of) in [
         ("out_of_balancing", &times.out),
@@ -127,19 +127,26 @@ struct Times {
     leader: Vec<Duration>,
 }
 
-fn round(stage: &Stage, victim: Victim, times: &mut Times) -> Result<()> {
-    let lost = stage.find(victim)?;
-    let survivors = || stage.hosts.iter().filter(|host| host.name() != lost.name());
-    let connects = Connects::start(stage.hosts.client(), survivors())?;
+fn round(testbed: &Testbed, victim: Victim, times: &mut Times) -> Result<()> {
+    let lost = testbed.find(victim)?;
+    let survivors = || {
+        testbed
+            .hosts
+            .iter()
+            .filter(|host| host.name() != lost.name())
+    };
+    let connects = ConnectProbe::start(testbed.hosts.client(), survivors())?;
     thread::sleep(Duration::from_millis(500));
     let mut apps = testhosts::Apps::new(survivors(), 80);
     let begin = Instant::now();
     let cut = SystemTime::now();
     lost.power_off()?;
-    let end = apps.wait(stage.tasks(), stage::WAIT_LIMIT)?;
+    let end = apps.wait(testbed.tasks(), stage::WAIT_LIMIT)?;
     thread::sleep(Duration::from_millis(1_500));
     let replaced = end - begin;
-    let out = connects.last_lost(begin)?.saturating_duration_since(begin);
+    let out = connects
+        .last_failure(begin)?
+        .saturating_duration_since(begin);
     drop(connects);
     let steps = Steps::find(&survivors().collect::<Vec<_>>(), "web", cut)?;
     let clock = cut.duration_since(SystemTime::UNIX_EPOCH)?;
@@ -162,12 +169,12 @@ fn round(stage: &Stage, victim: Victim, times: &mut Times) -> Result<()> {
     if victim == Victim::Leader {
         times.leader.push(replaced);
     }
-    stage.restore(lost)
+    testbed.restore(lost)
 }
 
 /// Pauses each daemon in turn for two seconds. Its kernel keeps responding.
-fn stops(stage: &Stage) -> Result<()> {
-    for host in stage.hosts.iter() {
+fn pause_daemons(testbed: &Testbed) -> Result<()> {
+    for host in testbed.hosts.iter() {
         eprintln!("{} is stopped for 2 s", host.name());
         let daemon = host.daemon().context("no daemon runs")?;
         daemon.signal(Signal::SIGSTOP);
@@ -179,14 +186,14 @@ fn stops(stage: &Stage) -> Result<()> {
 }
 
 /// Drops 20% of the incoming packets on every host.
-fn loss(stage: &Stage, time: Duration) -> Result<()> {
+fn loss(testbed: &Testbed, time: Duration) -> Result<()> {
     eprintln!("20 % of the packets are lost for {} s", time.as_secs());
     let lossy = "nft add table inet lossy; \
         nft add chain inet lossy input '{ type filter hook input priority -400; }'; \
         nft add rule inet lossy input iifname eth0 numgen random mod 100 '<' 20 drop";
     let each = |script: &str| {
         let run = |host: &Host| host.sh(script).and_then(testhosts::Output::ok).map(drop);
-        stage.hosts.each(run).map(drop)
+        testbed.hosts.each(run).map(drop)
     };
     each(lossy)?;
     thread::sleep(time);

@@ -28,19 +28,19 @@ pub(crate) enum Victim {
     Manager,
 }
 
-pub(crate) struct Stage {
+pub(crate) struct Testbed {
     pub(crate) hosts: Hosts,
     log_level: String,
 }
 
-impl Stage {
+impl Testbed {
     pub(crate) fn new(swarmr: &Path, log_level: &str) -> Result<Self> {
         let hosts = Hosts::with_engines(&Setup::swarmr(HOSTS, swarmr))?;
         let log_level = format!("--log-level={log_level}");
-        let stage = Self { hosts, log_level };
-        let made = stage.form();
-        stage.hosts.explain(made)?;
-        Ok(stage)
+        let testbed = Self { hosts, log_level };
+        let result = testbed.form();
+        testbed.hosts.explain(result)?;
+        Ok(testbed)
     }
 
     pub(crate) fn tasks(&self) -> usize {
@@ -158,8 +158,8 @@ impl Stage {
         for host in (0..STARTS).flat_map(|_| self.hosts.iter()) {
             let engine = host.engine()?;
             let begin = Instant::now();
-            let made = engine.post("/containers/create", &container)?;
-            let id = made["Id"].as_str().context("a container has an id")?;
+            let result = engine.post("/containers/create", &container)?;
+            let id = result["Id"].as_str().context("a container has an id")?;
             engine.post(&format!("/containers/{id}/start"), &json!({}))?;
             times.push(begin.elapsed());
             engine.delete(&format!("/containers/{id}?force=1"))?;
@@ -169,20 +169,20 @@ impl Stage {
 
     /// Starts polling each manager in turn, to detect any node that is declared down and any task
     /// that is replaced.
-    pub(crate) fn alarms(&self) -> Alarms<'_> {
-        Alarms::start(self)
+    pub(crate) fn alarms(&self) -> FalseAlarmWatcher<'_> {
+        FalseAlarmWatcher::start(self)
     }
 }
 
-pub(crate) struct Alarms<'a> {
-    stage: &'a Stage,
+pub(crate) struct FalseAlarmWatcher<'a> {
+    stage: &'a Testbed,
     before: Result<BTreeSet<String>>,
     stop: Arc<AtomicBool>,
     watcher: JoinHandle<usize>,
 }
 
-impl<'a> Alarms<'a> {
-    fn start(stage: &'a Stage) -> Self {
+impl<'a> FalseAlarmWatcher<'a> {
+    fn start(stage: &'a Testbed) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let apis: Vec<_> = stage
             .hosts
@@ -233,8 +233,8 @@ impl<'a> Alarms<'a> {
     }
 }
 
-fn containers(stage: &Stage) -> Result<BTreeSet<String>> {
-    let each = stage
+fn containers(testbed: &Testbed) -> Result<BTreeSet<String>> {
+    let each = testbed
         .hosts
         .iter()
         .map(|host| host.service_containers("web"));
@@ -245,6 +245,6 @@ fn containers(stage: &Stage) -> Result<BTreeSet<String>> {
         .collect())
 }
 
-fn swarmr(host: &Host, words: &[&str]) -> Result<String> {
-    host.docker_on_swarmr(words)?.ok()
+fn swarmr(host: &Host, args: &[&str]) -> Result<String> {
+    host.docker_on_swarmr(args)?.ok()
 }

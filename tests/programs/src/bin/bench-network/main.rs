@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
-use testhosts::{Report, Words, bench};
+use testhosts::{ArgParser, Report, bench};
 
 /// The command-line options.
 struct Options {
@@ -64,9 +64,9 @@ fn options() -> Result<Option<Options>> {
         resolver: PathBuf::new(),
         swarmr: PathBuf::new(),
     };
-    let mut words = Words::given();
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = ArgParser::from_env();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "--help" => {
                 println!(
                     "usage: bench-network [--json] [--rounds N] [--only PART] --resolver FILE --swarmr FILE"
@@ -75,15 +75,15 @@ fn options() -> Result<Option<Options>> {
                 return Ok(None);
             }
             "--json" => options.json = true,
-            "--rounds" => options.rounds = words.number(&word)?,
-            "--swarmr" => options.swarmr = words.file(&word)?,
-            "--resolver" => options.resolver = words.file(&word)?,
+            "--rounds" => options.rounds = args.number(&arg)?,
+            "--swarmr" => options.swarmr = args.file(&arg)?,
+            "--resolver" => options.resolver = args.file(&arg)?,
             "--only" => {
-                let name = words.value(&word)?;
+                let name = args.value(&arg)?;
                 let part = Part::ALL.into_iter().find(|part| part.name() == name);
                 options.parts = vec![part.with_context(|| format!("there is no part {name}"))?];
             }
-            _ => bail!("unknown word {word}; --help shows what there is"),
+            _ => bail!("unknown word {arg}; --help shows what there is"),
         }
     }
     Ok(Some(options))

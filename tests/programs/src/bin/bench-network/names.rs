@@ -65,15 +65,15 @@ pub(crate) fn measure(resolver: &Path, rounds: usize, report: &mut Report) -> Re
     );
     let hosts = Hosts::new(&Setup::engines(1))?;
     let host = &hosts[0];
-    let asked = host.folder().join("asked");
+    let query_file = host.folder().join("asked");
     let names: Vec<String> = (0..NAMES).map(|name| format!("s{name} A\n")).collect();
-    std::fs::write(&asked, names.concat())?;
+    std::fs::write(&query_file, names.concat())?;
     let servers = start(host, resolver)?;
     let container = start_container(host)?;
     let mut samples: Vec<(Server, f64)> = Vec::new();
     for round in 1..=rounds {
         for server in &servers {
-            let cost = ask(host, *server, &container, &asked)
+            let cost = query_cpu_us(host, *server, &container, &query_file)
                 .with_context(|| format!("round {round}, {server:?}"))?;
             eprintln!("  round {round} {server:?}: {cost:.2} µs");
             samples.push((*server, cost));
@@ -84,15 +84,15 @@ pub(crate) fn measure(resolver: &Path, rounds: usize, report: &mut Report) -> Re
         mine.map(|(_, cost)| *cost).collect()
     };
     let ours = of(Server::Swarmr);
-    report.beside(
+    report.compare_with(
         "dns_cpu",
         "µs",
         ours.clone(),
         ("docker", of(Server::Docker)),
     );
     let unbound = ("unbound", of(Server::Unbound));
-    report.beside("dns_cpu_local", "µs", ours, unbound);
-    report.alone("dns_cpu_echo", "µs", of(Server::Echo));
+    report.compare_with("dns_cpu_local", "µs", ours, unbound);
+    report.add("dns_cpu_echo", "µs", of(Server::Echo));
     Ok(())
 }
 
@@ -139,23 +139,23 @@ fn start_container(host: &Host) -> Result<String> {
     host.start_engine()?;
     host.load_images(&image_archive()?)?;
     let docker = ["docker", "-H", "unix:///run/docker.sock"];
-    let run = |words: &[&str]| host.run(&[&docker[..], words].concat())?.ok();
+    let run = |args: &[&str]| host.run(&[&docker[..], args].concat())?.ok();
     run(&["network", "create", "bench"])?;
     let aliases: Vec<String> = (0..NAMES)
         .map(|name| format!("--network-alias=s{name}"))
         .collect();
-    let mut words = vec!["run", "--detach", "--name=asker", "--network=bench"];
-    words.extend(aliases.iter().map(String::as_str));
-    words.push(IMAGE_TOOLS);
-    run(&words)?;
+    let mut args = vec!["run", "--detach", "--name=asker", "--network=bench"];
+    args.extend(aliases.iter().map(String::as_str));
+    args.push(IMAGE_TOOLS);
+    run(&args)?;
     run(&["inspect", "--format={{.State.Pid}}", "asker"])
 }
 
 /// Returns the server's CPU time per query, in microseconds.
-fn ask(host: &Host, server: Server, container: &str, asked: &Path) -> Result<f64> {
+fn query_cpu_us(host: &Host, server: Server, container: &str, query_file: &Path) -> Result<f64> {
     let address = server.address();
     let port = server.port();
-    let asked = asked.display();
+    let query_file = query_file.display();
     let dnsperf = |seconds: &str| {
         let enter = match server {
             Server::Docker => format!("nsenter --target {container} --net "),
@@ -163,7 +163,7 @@ fn ask(host: &Host, server: Server, container: &str, asked: &Path) -> Result<f64
         };
         // Echoed queries are not valid responses, but it is enough that they come back.
         host.sh(&format!(
-            "{enter}dnsperf -s {address} -p {port} -d {asked} -c 8 -q 100 -l {seconds} -t 1"
+            "{enter}dnsperf -s {address} -p {port} -d {query_file} -c 8 -q 100 -l {seconds} -t 1"
         ))
     };
     eventually("the server answers", READY_LIMIT, || {

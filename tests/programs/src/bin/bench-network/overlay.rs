@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use testhosts::{End, Host, Hosts, IMAGE_TOOLS, Report, Setup, eventually};
+use testhosts::{Host, Hosts, IMAGE_TOOLS, LinkEnd, Report, Setup, eventually};
 
 const READY_LIMIT: Duration = Duration::from_secs(60);
 const DOCKER: &str = "docker overlay";
@@ -31,15 +31,15 @@ pub(crate) fn measure(swarmr: &Path, rounds: usize, report: &mut Report) -> Resu
         hosts.explain(docker_round(&hosts, docker))?;
     }
     let [plain, encrypted, veth, docker] = all;
-    let beside = |samples: &[f64]| (DOCKER, samples.to_vec());
-    let stream = beside(&docker.gigabits);
-    report.beside("overlay_plain", "Gb/s", plain.gigabits, stream.clone());
-    report.beside("overlay_encrypted", "Gb/s", encrypted.gigabits, stream);
-    report.alone("veth", "Gb/s", veth.gigabits);
-    let ping = beside(&docker.ping_us);
-    report.beside("overlay_plain_ping", "µs", plain.ping_us, ping.clone());
-    report.beside("overlay_encrypted_ping", "µs", encrypted.ping_us, ping);
-    report.alone("veth_ping", "µs", veth.ping_us);
+    let compare_with = |samples: &[f64]| (DOCKER, samples.to_vec());
+    let stream = compare_with(&docker.gigabits);
+    report.compare_with("overlay_plain", "Gb/s", plain.gigabits, stream.clone());
+    report.compare_with("overlay_encrypted", "Gb/s", encrypted.gigabits, stream);
+    report.add("veth", "Gb/s", veth.gigabits);
+    let ping = compare_with(&docker.ping_us);
+    report.compare_with("overlay_plain_ping", "µs", plain.ping_us, ping.clone());
+    report.compare_with("overlay_encrypted_ping", "µs", encrypted.ping_us, ping);
+    report.add("veth_ping", "µs", veth.ping_us);
     Ok(())
 }
 
@@ -56,9 +56,9 @@ fn cluster(swarmr: Option<&Path>) -> Result<Hosts> {
     if swarmr.is_some() {
         hosts.each(|host| host.start_daemon(&[]))?;
     }
-    let command = |host: &Host, words: &[&str]| match swarmr {
-        Some(_) => host.docker_on_swarmr(words)?.ok(),
-        None => host.docker(words)?.ok(),
+    let command = |host: &Host, args: &[&str]| match swarmr {
+        Some(_) => host.docker_on_swarmr(args)?.ok(),
+        None => host.docker(args)?.ok(),
     };
     let address = |host: &Host| host.address().to_string();
     let first = address(&hosts[0]);
@@ -85,7 +85,7 @@ fn swarmr_round(
 ) -> Result<()> {
     let between_hosts = hosts
         .iter()
-        .map(|host| End::site(host, &host.address().to_string()));
+        .map(|host| LinkEnd::site(host, &host.address().to_string()));
     veth.add(&between_hosts.collect::<Vec<_>>())?;
     for (name, option, samples) in [
         ("plain", "encrypted=false", plain),
@@ -125,16 +125,16 @@ fn service(name: &str) -> [&str; 12] {
     ]
 }
 
-fn ends<'a>(hosts: &'a Hosts, service: &str) -> Result<Vec<End<'a>>> {
+fn ends<'a>(hosts: &'a Hosts, service: &str) -> Result<Vec<LinkEnd<'a>>> {
     eventually("the containers run", READY_LIMIT, || {
-        let found = hosts.iter().map(|host| End::container(host, service));
+        let found = hosts.iter().map(|host| LinkEnd::container(host, service));
         found.collect()
     })
 }
 
 impl Samples {
     /// Measures from the first end to the second.
-    fn add(&mut self, ends: &[End<'_>]) -> Result<()> {
+    fn add(&mut self, ends: &[LinkEnd<'_>]) -> Result<()> {
         let [from, to] = ends else {
             bail!("{} ends instead of two", ends.len());
         };

@@ -22,7 +22,7 @@ const TASKS_OF_OTHERS: u64 = LARGE_TASKS / OTHERS;
 /// Timeout for all tasks to run, and for any other condition.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(120);
 /// Time for the cluster to become idle after a change.
-const REST: Duration = Duration::from_secs(5);
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// Creates a cluster that runs 10,000 tasks.
 pub(crate) fn full(swarmr: &Path) -> Result<Local> {
@@ -36,7 +36,7 @@ pub(crate) fn full(swarmr: &Path) -> Result<Local> {
         for number in 1..=OTHERS {
             create(&api, &format!("web-{number}"), TASKS_OF_OTHERS)?;
         }
-        all_run(&api, tasks)
+        wait_all_running(&api, tasks)
     };
     nodes.explain(fill())?;
     Ok(nodes)
@@ -56,7 +56,7 @@ pub(crate) fn create_with(api: &Api, name: &str, tasks: u64, task: &Value) -> Re
 }
 
 /// Waits until `tasks` tasks are running and the cluster is idle.
-pub(crate) fn all_run(api: &Api, tasks: u64) -> Result<()> {
+pub(crate) fn wait_all_running(api: &Api, tasks: u64) -> Result<()> {
     eventually("all tasks run", WAIT_LIMIT, || {
         let services = api.get("/services?status=true")?;
         let services = services.as_array().context("no list of services")?;
@@ -67,7 +67,7 @@ pub(crate) fn all_run(api: &Api, tasks: u64) -> Result<()> {
         ensure!(running == tasks, "{running} of {tasks}");
         Ok(())
     })?;
-    thread::sleep(REST);
+    thread::sleep(SETTLE_TIME);
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use testhosts::{Report, Words, bench, needs_program, quantile};
+use testhosts::{ArgParser, Report, bench, quantile, require_program};
 
 /// The command-line options. A part whose option is zero is skipped.
 struct Options {
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
 fn run(options: &Options) -> Result<()> {
     let mut report = Report::default();
     if options.rounds > 0 {
-        look(&options.swarmr, options.rounds, &mut report)?;
+        measure_ui(&options.swarmr, options.rounds, &mut report)?;
     }
     if !options.measure.is_zero() {
         measuring::measure(&options.swarmr, options.measure, &mut report)?;
@@ -40,18 +40,18 @@ fn run(options: &Options) -> Result<()> {
 }
 
 /// Adds the rows of the web UI benchmark.
-fn look(swarmr: &Path, rounds: usize, report: &mut Report) -> Result<()> {
+fn measure_ui(swarmr: &Path, rounds: usize, report: &mut Report) -> Result<()> {
     let nodes = cluster::full(swarmr)?;
-    let looks = nodes.explain(views::load(&nodes, rounds))?;
+    let page_loads = nodes.explain(views::load(&nodes, rounds))?;
     let changes = nodes.explain(updates::follow(&nodes, rounds))?;
-    for (name, times) in [("first_view", &looks.took), ("update", &changes)] {
+    for (name, times) in [("first_view", &page_loads.took), ("update", &changes)] {
         for (label, share) in [("p50", 0.5), ("p99", 0.99)] {
             let time = quantile(times, share).context("nothing was seen")?;
             let ms = time.as_secs_f64() * 1_000.0;
-            report.alone(&format!("{name}_{label}"), "ms", vec![ms]);
+            report.add(&format!("{name}_{label}"), "ms", vec![ms]);
         }
     }
-    report.alone("page_bytes", "bytes", vec![looks.most_bytes]);
+    report.add("page_bytes", "bytes", vec![page_loads.max_bytes]);
     Ok(())
 }
 
@@ -63,20 +63,20 @@ fn options() -> Result<Option<Options>> {
         measure: Duration::from_secs(60),
         swarmr: PathBuf::new(),
     };
-    let mut words = Words::given();
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = ArgParser::from_env();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "--help" => {
                 println!("usage: bench-page [--json] [--rounds N] [--seconds N] --swarmr FILE");
                 return Ok(None);
             }
             "--json" => options.json = true,
-            "--rounds" => options.rounds = words.number(&word)?,
-            "--seconds" => options.measure = words.seconds(&word)?,
-            "--swarmr" => options.swarmr = words.file(&word)?,
-            _ => bail!("unknown word {word}; --help shows what there is"),
+            "--rounds" => options.rounds = args.number(&arg)?,
+            "--seconds" => options.measure = args.seconds(&arg)?,
+            "--swarmr" => options.swarmr = args.file(&arg)?,
+            _ => bail!("unknown word {arg}; --help shows what there is"),
         }
     }
-    needs_program(&options.swarmr)?;
+    require_program(&options.swarmr)?;
     Ok(Some(options))
 }

@@ -9,11 +9,11 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, Process, Report, Sleepers, eventually};
 
-use crate::cluster::{WAIT_LIMIT, all_run, create_with, id};
+use crate::cluster::{WAIT_LIMIT, create_with, id, wait_all_running};
 
 const TASKS: usize = 1_000;
 /// Interval between memory samples.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Adds the rows for the difference in CPU and memory between the two nodes.
 pub(crate) fn measure(swarmr: &Path, time: Duration, report: &mut Report) -> Result<()> {
@@ -24,8 +24,8 @@ pub(crate) fn measure(swarmr: &Path, time: Duration, report: &mut Report) -> Res
     nodes.explain(begun)?;
     eprintln!("for {} s both are sampled", time.as_secs());
     let (cpu, memory) = compare(&nodes[1], &nodes[2], time)?;
-    report.alone("measuring_cpu", "%", vec![cpu]);
-    report.alone("measuring_memory", "MiB", memory);
+    report.add("measuring_cpu", "%", vec![cpu]);
+    report.add("measuring_memory", "MiB", memory);
     Ok(())
 }
 
@@ -44,7 +44,7 @@ fn begin(nodes: &Local, sleepers: &Sleepers) -> Result<()> {
             create_with(&api, &format!("p{process}-{number}"), 1, &task)?;
         }
     }
-    all_run(&api, 2 * TASKS as u64)?;
+    wait_all_running(&api, 2 * TASKS as u64)?;
     let tasks = api.get("/tasks")?;
     for task in tasks.as_array().context("no list of tasks")? {
         let container = &task["Status"]["ContainerStatus"];
@@ -53,15 +53,15 @@ fn begin(nodes: &Local, sleepers: &Sleepers) -> Result<()> {
             .context("a task has no container")?;
         if process > 0 {
             let container = container["ContainerID"].as_str().unwrap_or_default();
-            sleepers.contain(process.try_into()?, container)?;
+            sleepers.move_to_cgroup(process.try_into()?, container)?;
         }
     }
     eventually("all are measured", WAIT_LIMIT, || {
         let load = api.get("/swarmr/v1/load")?;
         let tasks = load["Tasks"].as_array().into_iter().flatten();
         let is_known = |task: &&Value| {
-            let figures = ["Cores", "MemoryBytes", "ReceivedBytesPerS"];
-            figures.iter().all(|value| task[*value].is_number())
+            let metrics = ["Cores", "MemoryBytes", "ReceivedBytesPerS"];
+            metrics.iter().all(|value| task[*value].is_number())
         };
         let measured = tasks.filter(is_known).count();
         ensure!(measured == TASKS, "{measured} of {TASKS}");
@@ -81,7 +81,7 @@ fn compare(one: &LocalNode, other: &LocalNode, time: Duration) -> Result<(f64, V
     let before = cpu(&both()?);
     let mut memory = Vec::new();
     while begun.elapsed() < time {
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(POLL_INTERVAL);
         let (one, other) = both()?;
         let more = one.pss_bytes() as f64 - other.pss_bytes() as f64;
         memory.push(more / f64::from(1 << 20));

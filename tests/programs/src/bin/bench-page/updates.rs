@@ -11,11 +11,11 @@ use testhosts::{Browser, Local, eventually};
 use crate::cluster::{LARGE, LARGE_TASKS, OTHERS, WAIT_LIMIT, create, id};
 
 /// Time for the previous change and its consequences to propagate.
-const CALM: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// A script that records when `text` first appears in the page, and returns whether it is already
 /// there.
-const WATCH: &str = r#"
+const WATCH_SCRIPT: &str = r#"
 window.shown = new Promise((answer) => {
     const look = () => {
         if (!document.body.textContent.includes(text)) return;
@@ -30,7 +30,7 @@ return document.body.textContent.includes(text);
 
 /// A view, and the change that it is expected to show.
 #[derive(Debug, Clone, Copy)]
-enum Sight {
+enum ViewChange {
     /// The count of services changes. This must come first, because it assumes the initial count.
     Cluster,
     /// A service is added.
@@ -41,7 +41,7 @@ enum Sight {
     Node,
 }
 
-impl Sight {
+impl ViewChange {
     const ALL: [Self; 4] = [Self::Cluster, Self::Services, Self::Service, Self::Node];
 
     fn path(self, node: &str) -> String {
@@ -83,22 +83,23 @@ pub(crate) fn follow(nodes: &Local, changes: usize) -> Result<Vec<Duration>> {
     let api = nodes[0].api();
     let node = id(&nodes[1])?;
     let browser = Browser::open(&[])?;
-    let base = browser.enter(&nodes[0], "http://")?;
+    let base = browser.sign_in(&nodes[0], "http://")?;
     let mut took = Vec::new();
-    for sight in Sight::ALL {
-        eprintln!("{changes} changes while a browser shows: {sight:?}");
-        browser.go(&format!("{base}{}", sight.path(&node)))?;
+    for view in ViewChange::ALL {
+        eprintln!("{changes} changes while a browser shows: {view:?}");
+        browser.goto(&format!("{base}{}", view.path(&node)))?;
         for change in (1..).take(changes) {
-            thread::sleep(CALM);
-            let text = sight.text(change);
-            let is_there = browser.run(&format!("const text = {};{WATCH}", json!(text)))?;
-            ensure!(is_there == false, "{text:?} is seen before it is true");
-            sight.change(&api, &node, change)?;
-            let made = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
-            let shown = browser.run_to_answer("window.shown.then(arguments[0])")?;
+            thread::sleep(SETTLE_TIME);
+            let text = view.text(change);
+            let is_visible =
+                browser.run(&format!("const text = {};{WATCH_SCRIPT}", json!(text)))?;
+            ensure!(is_visible == false, "{text:?} is seen before it is true");
+            view.change(&api, &node, change)?;
+            let changed_at = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
+            let shown = browser.run_async("window.shown.then(arguments[0])")?;
             let shown_ms = shown.as_f64().context("no time")?;
             // The change may appear before the API's response has been read.
-            let time = Duration::from_secs_f64(shown_ms / 1_000.0).saturating_sub(made);
+            let time = Duration::from_secs_f64(shown_ms / 1_000.0).saturating_sub(changed_at);
             eprintln!("  {} ms", time.as_millis());
             took.push(time);
         }
@@ -109,10 +110,10 @@ pub(crate) fn follow(nodes: &Local, changes: usize) -> Result<Vec<Duration>> {
 /// Updates an object's spec. On a version conflict, reads it again and retries.
 fn update(api: &Api, path: &str, change: impl Fn(&mut Value)) -> Result<()> {
     eventually("the change is accepted", WAIT_LIMIT, || {
-        let mut there = api.get(path)?;
-        change(&mut there["Spec"]);
-        let version = &there["Version"]["Index"];
+        let mut object = api.get(path)?;
+        change(&mut object["Spec"]);
+        let version = &object["Version"]["Index"];
         let target = format!("{path}/update?version={version}");
-        api.post(&target, &there["Spec"]).map(drop)
+        api.post(&target, &object["Spec"]).map(drop)
     })
 }

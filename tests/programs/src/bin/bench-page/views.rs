@@ -10,7 +10,7 @@ use crate::cluster::{LARGE, id};
 /// A script that reports when the page's last paint was done and its scripts had run, in
 /// milliseconds since the request, and the bytes transferred. Paint entries become available with a
 /// short delay.
-const LOOK: &str = r#"
+const PAGE_LOAD_SCRIPT: &str = r#"
 const answer = arguments[0];
 let painted = 0;
 const note = (list) => {
@@ -29,14 +29,14 @@ setTimeout(tell, 100);
 "#;
 
 #[derive(Debug, Default)]
-pub(crate) struct Looks {
+pub(crate) struct PageLoads {
     pub(crate) took: Vec<Duration>,
     /// The largest transfer size of one view with all its files.
-    pub(crate) most_bytes: f64,
+    pub(crate) max_bytes: f64,
 }
 
 /// Loads each view `rounds` times, with a new browser for each round.
-pub(crate) fn load(nodes: &Local, rounds: usize) -> Result<Looks> {
+pub(crate) fn load(nodes: &Local, rounds: usize) -> Result<PageLoads> {
     let views = [
         ("cluster", String::new()),
         ("services", "/services".to_owned()),
@@ -44,23 +44,23 @@ pub(crate) fn load(nodes: &Local, rounds: usize) -> Result<Looks> {
         ("nodes", "/nodes".to_owned()),
         ("node", format!("/nodes/{}", id(&nodes[1])?)),
     ];
-    let mut looks = Looks::default();
+    let mut page_loads = PageLoads::default();
     for round in 1..=rounds {
         eprintln!("first views, round {round} of {rounds}");
         let browser = Browser::open(&[])?;
-        let base = browser.enter(&nodes[0], "http://")?;
-        browser.keep_no_files()?;
+        let base = browser.sign_in(&nodes[0], "http://")?;
+        browser.disable_cache()?;
         for (name, path) in &views {
-            browser.go(&format!("{base}{path}"))?;
-            let seen = browser.run_to_answer(LOOK)?;
+            browser.goto(&format!("{base}{path}"))?;
+            let seen = browser.run_async(PAGE_LOAD_SCRIPT)?;
             ensure!(seen["status"] == 200, "{name} cannot be seen: {seen}");
             let value = |name: &str| seen[name].as_f64().with_context(|| format!("no {name}"));
             let ms = value("ms")?;
             let bytes = value("bytes")?;
             eprintln!("  {name:<10} {ms:>7.1} ms, {bytes} bytes");
-            looks.took.push(Duration::from_secs_f64(ms / 1_000.0));
-            looks.most_bytes = looks.most_bytes.max(bytes);
+            page_loads.took.push(Duration::from_secs_f64(ms / 1_000.0));
+            page_loads.max_bytes = page_loads.max_bytes.max(bytes);
         }
     }
-    Ok(looks)
+    Ok(page_loads)
 }

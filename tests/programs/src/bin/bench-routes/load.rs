@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Hosts, quantile, unpacked};
+use testhosts::{Hosts, quantile, unpack_package};
 
 const CONNECTIONS: u32 = 32;
 /// The rate at which latency is measured. It is well below what any of the proxies can carry.
@@ -20,10 +20,10 @@ impl<'a> Load<'a> {
         let mut libraries = Vec::new();
         for package in ["libev4", "libjemalloc2", "libc-ares2", "libnghttp2-14"] {
             let architecture = std::env::consts::ARCH;
-            let folder = unpacked(package)?.join(format!("usr/lib/{architecture}-linux-gnu"));
+            let folder = unpack_package(package)?.join(format!("usr/lib/{architecture}-linux-gnu"));
             libraries.push(folder.display().to_string());
         }
-        let program = unpacked("nghttp2-client")?.join("usr/bin/h2load");
+        let program = unpack_package("nghttp2-client")?.join("usr/bin/h2load");
         let command = format!(
             "LD_LIBRARY_PATH={} timeout 300 {} --h1 -c {CONNECTIONS} -D {}",
             libraries.join(":"),

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use testhosts::{Hosts, Report, Setup, Words, bench, needs_program};
+use testhosts::{ArgParser, Hosts, Report, Setup, bench, require_program};
 
 use self::load::Load;
 use self::proxies::Proxy;
@@ -77,7 +77,7 @@ fn measure(hosts: &Hosts, options: &Options) -> Result<Report> {
         ] {
             let own = of(row, Proxy::Swarmr).unwrap_or_default();
             let theirs = (peer.name(), of(row, peer).unwrap_or_default());
-            report.beside(&format!("{row}{suffix}"), unit, own, theirs);
+            report.compare_with(&format!("{row}{suffix}"), unit, own, theirs);
         }
     }
     Ok(report)
@@ -92,9 +92,9 @@ fn options() -> Result<Option<Options>> {
         swarmr: PathBuf::new(),
         traefik: PathBuf::new(),
     };
-    let mut words = Words::given();
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = ArgParser::from_env();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "--help" => {
                 println!(
                     "usage: bench-routes [--json] [--rounds N] [--seconds N] --swarmr FILE --traefik FILE"
@@ -102,13 +102,13 @@ fn options() -> Result<Option<Options>> {
                 return Ok(None);
             }
             "--json" => options.json = true,
-            "--rounds" => options.rounds = words.number(&word)?,
-            "--seconds" => options.duration = words.seconds(&word)?,
-            "--swarmr" => options.swarmr = words.file(&word)?,
-            "--traefik" => options.traefik = words.file(&word)?,
-            _ => bail!("unknown option {word}; see --help"),
+            "--rounds" => options.rounds = args.number(&arg)?,
+            "--seconds" => options.duration = args.seconds(&arg)?,
+            "--swarmr" => options.swarmr = args.file(&arg)?,
+            "--traefik" => options.traefik = args.file(&arg)?,
+            _ => bail!("unknown option {arg}; see --help"),
         }
     }
-    needs_program(&options.swarmr)?;
+    require_program(&options.swarmr)?;
     Ok(Some(options))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use serde_json::json;
-use testhosts::{Host, IMAGE_WEB_1, Process, eventually, unpacked};
+use testhosts::{Host, IMAGE_WEB_1, Process, eventually, unpack_package};
 
 const NAME: &str = "web.test";
 
@@ -41,14 +41,14 @@ impl Proxy {
     }
 
     pub(crate) fn process(self, host: &Host) -> Result<Process> {
-        let words: &[&str] = match self {
+        let args: &[&str] = match self {
             Self::Swarmr => &["swarmr", "proxy"],
             Self::Traefik => &["traefik"],
             Self::Caddy => &["caddy"],
             // The container's nginx has changed its command line.
             Self::Nginx => &["nginx", "-e"],
         };
-        let found = host.processes_named(words).pop();
+        let found = host.processes_named(args).pop();
         found.with_context(|| format!("{} does not run", self.name()))
     }
 
@@ -82,8 +82,8 @@ pub(crate) fn start_all(host: &Host, traefik: &Path) -> Result<()> {
     let backend = format!("{}:80", address.context("the task has no address")?);
 
     let launch = |name, command: String| {
-        let words: Vec<_> = command.split(' ').map(str::to_owned).collect();
-        host.launch(name, &words)
+        let args: Vec<_> = command.split(' ').map(str::to_owned).collect();
+        host.launch(name, &args)
     };
     let write = |name, content| fs::write(host.folder().join(name), content);
     write("routes.yml", traefik_routes(&folder, &backend))?;
@@ -96,11 +96,11 @@ pub(crate) fn start_all(host: &Host, traefik: &Path) -> Result<()> {
     );
     launch("traefik", format!("{} {options}", traefik.display()))?;
     write("Caddyfile", caddyfile(&folder, &backend))?;
-    let caddy = unpacked("caddy")?.join("usr/bin/caddy");
+    let caddy = unpack_package("caddy")?.join("usr/bin/caddy");
     let options = format!("run --config {folder}/Caddyfile");
     launch("caddy", format!("{} {options}", caddy.display()))?;
     write("nginx.conf", nginx_conf(&folder, &backend))?;
-    let nginx = unpacked("nginx")?.join("usr/sbin/nginx");
+    let nginx = unpack_package("nginx")?.join("usr/sbin/nginx");
     let options = format!("-e stderr -c {folder}/nginx.conf");
     launch("nginx", format!("{} {options}", nginx.display()))?;
 

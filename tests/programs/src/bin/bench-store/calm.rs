@@ -8,30 +8,30 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use testhosts::{Output, Report};
 
-use crate::store::{Side, Store};
+use crate::store::{Store, System};
 
 /// Time for the managers to become idle.
-const REST: Duration = Duration::from_secs(5);
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// A command that starts a busy loop. The process exits with its host.
-const BURNER: &str = "setsid bash -c 'while :; do :; done' >/dev/null 2>&1 </dev/null & ";
+const BUSY_LOOP: &str = "setsid bash -c 'while :; do :; done' >/dev/null 2>&1 </dev/null & ";
 /// The log text, followed by the term, of a manager that becomes leader.
-const LEADS: &str = ": leading term=";
+const LEADER_LOG_TEXT: &str = ": leading term=";
 
 /// Adds the number of leader changes during `time`, while the leader was healthy.
 pub(crate) fn measure(swarmr: &Path, time: Duration, report: &mut Report) -> Result<()> {
     eprintln!("all CPUs are saturated for {} s", time.as_secs());
-    let store = Store::new(Side::Swarmr, swarmr)?;
+    let store = Store::new(System::Swarmr, swarmr)?;
     let elections = store.hosts.explain(elections(&store, time))?;
     eprintln!("  {elections} unnecessary elections");
-    report.alone("needless_elections", "count", vec![elections as f64]);
+    report.add("needless_elections", "count", vec![elections as f64]);
     Ok(())
 }
 
 fn elections(store: &Store, time: Duration) -> Result<usize> {
-    thread::sleep(REST);
+    thread::sleep(SETTLE_TIME);
     let before = terms(store)?;
     // Start enough on each host to saturate all CPUs by themselves.
-    let burners = BURNER.repeat(thread::available_parallelism().map_or(1, NonZero::get));
+    let burners = BUSY_LOOP.repeat(thread::available_parallelism().map_or(1, NonZero::get));
     store
         .hosts
         .each(|host| host.sh(&burners).and_then(Output::ok))?;
@@ -45,7 +45,9 @@ fn terms(store: &Store) -> Result<usize> {
     for host in store.hosts.iter() {
         let log = host.folder().join("log/swarmr.log");
         let log = std::fs::read(&log).with_context(|| format!("read {}", log.display()))?;
-        terms += String::from_utf8_lossy(&log).matches(LEADS).count();
+        terms += String::from_utf8_lossy(&log)
+            .matches(LEADER_LOG_TEXT)
+            .count();
     }
     Ok(terms)
 }

@@ -12,7 +12,7 @@ use tokio::net::{TcpStream, UnixStream};
 use crate::grpc::Grpc;
 
 /// Buffer size for a response, which is far smaller.
-const ANSWER_BYTES: usize = 4 << 10;
+const RESPONSE_BYTES: usize = 4 << 10;
 /// The value written to etcd, the same as the content of a Docker config.
 const PAYLOAD: [u8; 256] = [0; 256];
 
@@ -26,7 +26,10 @@ pub(crate) enum Connection {
 
 /// A connection.
 pub(crate) enum Client {
-    Docker { stream: UnixStream, answer: Vec<u8> },
+    Docker {
+        stream: UnixStream,
+        response: Vec<u8>,
+    },
     Etcd(Grpc<TcpStream>),
 }
 
@@ -37,8 +40,8 @@ impl Client {
                 let connected = UnixStream::connect(socket).await;
                 let stream =
                     connected.with_context(|| format!("connect to {}", socket.display()))?;
-                let answer = Vec::with_capacity(ANSWER_BYTES);
-                Ok(Self::Docker { stream, answer })
+                let response = Vec::with_capacity(RESPONSE_BYTES);
+                Ok(Self::Docker { stream, response })
             }
             Connection::Etcd(address) => {
                 let connected = TcpStream::connect(address).await;
@@ -53,20 +56,20 @@ impl Client {
     /// Writes a new object with this name, and returns once it is durable.
     pub(crate) async fn write(&mut self, name: &str) -> Result<()> {
         match self {
-            Self::Docker { stream, answer } => {
+            Self::Docker { stream, response } => {
                 let path = http::Api::path("/configs/create");
                 let body = config_body(name);
                 let mut request =
                     http::head("POST", &path, "docker", "application/json", body.len());
                 request.extend_from_slice(&body);
                 stream.write_all(&request).await?;
-                answer.clear();
-                while !http::is_whole(answer) {
-                    let read = stream.read_buf(answer).await?;
+                response.clear();
+                while !http::is_complete(response) {
+                    let read = stream.read_buf(response).await?;
                     ensure!(read > 0, "the connection was closed without an answer");
                 }
-                let is_made = answer.starts_with(b"HTTP/1.1 201 ");
-                ensure!(is_made, "{}", String::from_utf8_lossy(answer));
+                let is_created = response.starts_with(b"HTTP/1.1 201 ");
+                ensure!(is_created, "{}", String::from_utf8_lossy(response));
                 Ok(())
             }
             Self::Etcd(calls) => calls.call(&put_request(name)).await,

@@ -12,18 +12,18 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, Report, Setup, eventually};
 
 use crate::etcd;
-use crate::store::{MANAGERS, Side};
+use crate::store::{MANAGERS, System};
 use crate::writes::ms;
 
-const SIDES: [Side; 2] = [Side::Swarmr, Side::Etcd];
+const SYSTEMS: [System; 2] = [System::Swarmr, System::Etcd];
 const IDLE: Duration = Duration::from_secs(25);
 /// Time for which a leader is left alone before it is cut off. Followers are more patient with a
 /// leader that is new.
-const RUN_UP: Duration = Duration::from_secs(3);
+const WARM_UP: Duration = Duration::from_secs(3);
 /// Timeout for a group to become stable, and for a failover.
 const WAIT_LIMIT: Duration = Duration::from_secs(60);
 /// Timeout of one request.
-const REQUEST: Duration = Duration::from_secs(4);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Minimum interval between the writes of a failover. They overlap, because one that was forwarded
 /// to the lost leader may wait for its timeout.
 const WRITE_INTERVAL: Duration = Duration::from_millis(25);
@@ -62,17 +62,18 @@ fn measure_groups(groups: &[Group<'_>], kills: usize, report: &mut Report) -> Re
     let before = terms()?;
     thread::sleep(IDLE);
     for ((group, before), after) in groups.iter().zip(before).zip(terms()?) {
-        let elections = [0, 1].map(|side| vec![after[side].saturating_sub(before[side]) as f64]);
+        let elections =
+            [0, 1].map(|system| vec![after[system].saturating_sub(before[system]) as f64]);
         group.add_row(report, "elections", "count", elections);
     }
     let mut failovers = vec![[Vec::new(), Vec::new()]; groups.len()];
     for kill in 1..=kills {
-        for (column, side) in SIDES.into_iter().enumerate() {
+        for (column, system) in SYSTEMS.into_iter().enumerate() {
             groups.iter().try_for_each(Group::await_stable)?;
-            thread::sleep(RUN_UP);
+            thread::sleep(WARM_UP);
             for (group, times) in groups.iter().zip(&mut failovers) {
-                let took = ms(group.fail_over(side, kill)?);
-                let name = side.name();
+                let took = ms(group.fail_over(system, kill)?);
+                let name = system.name();
                 let round_trip = group.round_trip.as_millis();
                 eprintln!("  {name} at {round_trip} ms: no write for {took:.0} ms");
                 times[column].push(took);
@@ -89,7 +90,7 @@ impl Group<'_> {
     fn form(&self) -> Result<()> {
         for host in self.hosts {
             host.delay_packets(self.round_trip / 2, self.hosts)?;
-            host.start_daemon_alone(&[])?;
+            host.start_fake_daemon(&[])?;
         }
         etcd::start(self.hosts)?;
         let first = self.hosts[0];
@@ -106,15 +107,15 @@ impl Group<'_> {
 
     fn await_stable(&self) -> Result<()> {
         eventually("the managers are stable", WAIT_LIMIT, || {
-            let api = self.hosts[0].swarmr_api()?.within(REQUEST);
-            api.at_rest(MANAGERS, MANAGERS)?;
+            let api = self.hosts[0].swarmr_api()?.within(REQUEST_TIMEOUT);
+            api.ensure_stable(MANAGERS, MANAGERS)?;
             etcd::leader(self.hosts).map(drop)
         })
     }
 
     /// Returns the current term of each side.
     fn terms(&self) -> Result<[u64; 2]> {
-        let api = self.hosts[0].swarmr_api()?.within(REQUEST);
+        let api = self.hosts[0].swarmr_api()?.within(REQUEST_TIMEOUT);
         let metrics = api.send("GET", "/metrics", "", b"")?.text();
         let mut lines = metrics.lines();
         let term = lines.find_map(|line| line.strip_prefix("swarmr_raft_term "));
@@ -124,18 +125,18 @@ impl Group<'_> {
 
     /// Cuts the link of one side's leader, and returns the time until a write through another host
     /// is acknowledged.
-    fn fail_over(&self, side: Side, kill: usize) -> Result<Duration> {
-        let leader = match side {
-            Side::Etcd => etcd::leader(self.hosts)?,
-            Side::Swarmr | Side::Swarm => self.hosts[0].swarmr_api()?.leader()?,
+    fn fail_over(&self, system: System, kill: usize) -> Result<Duration> {
+        let leader = match system {
+            System::Etcd => etcd::leader(self.hosts)?,
+            System::Swarmr | System::Swarm => self.hosts[0].swarmr_api()?.leader()?,
         };
         let lost = self.hosts.iter().position(|host| host.address() == leader);
         let lost = lost.with_context(|| format!("no host has the leader's address {leader}"))?;
         let other = self.hosts[(lost + 1) % MANAGERS];
-        let write = |number: usize| match side {
-            Side::Etcd => etcd::put(other, REQUEST),
-            Side::Swarmr | Side::Swarm => {
-                let api = other.swarmr_api()?.within(REQUEST);
+        let write = |number: usize| match system {
+            System::Etcd => etcd::put(other, REQUEST_TIMEOUT),
+            System::Swarmr | System::Swarm => {
+                let api = other.swarmr_api()?.within(REQUEST_TIMEOUT);
                 api.create_config(&format!("kill{kill}-{number}"))
             }
         };
@@ -154,13 +155,17 @@ impl Group<'_> {
             }
             self.hosts[lost].link_up()
         })?;
-        ensure!(resumed.get().is_some(), "{} accepts no write", side.name());
+        ensure!(
+            resumed.get().is_some(),
+            "{} accepts no write",
+            system.name()
+        );
         Ok(resumed.into_inner().unwrap_or_default())
     }
 
     fn add_row(&self, report: &mut Report, name: &str, unit: &'static str, both: [Vec<f64>; 2]) {
         let [swarmr, etcd] = both;
         let name = format!("{name}_rtt_{}", self.round_trip.as_millis());
-        report.beside(&name, unit, swarmr, (Side::Etcd.name(), etcd));
+        report.compare_with(&name, unit, swarmr, (System::Etcd.name(), etcd));
     }
 }

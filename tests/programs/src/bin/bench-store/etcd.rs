@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 use testhosts::http::Connection;
-use testhosts::{Host, unpacked};
+use testhosts::{Host, unpack_package};
 
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
@@ -15,7 +15,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts a member on each host, with its data on the same disk that the other systems use.
 pub(crate) fn start(hosts: &[&Host]) -> Result<()> {
-    let program = unpacked("etcd-server")?.join("usr/bin/etcd");
+    let program = unpack_package("etcd-server")?.join("usr/bin/etcd");
     ensure!(program.is_file(), "no etcd at {}", program.display());
     let program = program.display();
     let peer = |host: &Host| format!("http://{}:{PEER_PORT}", host.address());

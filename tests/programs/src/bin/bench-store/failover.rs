@@ -11,11 +11,11 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::http::Api;
 use testhosts::{Host, Report, eventually, quantile};
 
-use crate::store::{MANAGERS, Side, Store};
+use crate::store::{MANAGERS, Store, System};
 use crate::writes::ms;
 
 /// Duration of writing before the leader is killed.
-const RUN_UP: Duration = Duration::from_secs(1);
+const WARM_UP: Duration = Duration::from_secs(1);
 const WAIT_LIMIT: Duration = Duration::from_secs(60);
 /// Pause after a failed write.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -40,20 +40,20 @@ struct Accepted {
 /// any manager afterwards.
 pub(crate) fn measure(swarmr: &Path, kills: usize, report: &mut Report) -> Result<()> {
     eprintln!("the leader dies {kills} times");
-    let store = Store::new(Side::Swarmr, swarmr)?;
-    let outages = store.hosts.explain(lose_leaders(&store, kills))?;
+    let store = Store::new(System::Swarmr, swarmr)?;
+    let outages = store.hosts.explain(kill_leaders(&store, kills))?;
     for (name, part) in [("failover_p50", 0.5), ("failover_p99", 0.99)] {
         let outage = quantile(&outages, part).context("no leader was lost")?;
-        report.alone(name, "ms", vec![ms(outage)]);
+        report.add(name, "ms", vec![ms(outage)]);
     }
     Ok(())
 }
 
-fn lose_leaders(store: &Store, kills: usize) -> Result<Vec<Duration>> {
+fn kill_leaders(store: &Store, kills: usize) -> Result<Vec<Duration>> {
     let mut outages = Vec::new();
     let mut names = BTreeSet::new();
     for kill in 1..=kills {
-        let accepted = lose_leader(store, kill).with_context(|| format!("kill {kill}"))?;
+        let accepted = kill_leader(store, kill).with_context(|| format!("kill {kill}"))?;
         let outage = longest_pause(&accepted);
         eprintln!("  kill {kill}: no write for {:.0} ms", ms(outage));
         outages.push(outage);
@@ -75,7 +75,7 @@ fn lose_leaders(store: &Store, kills: usize) -> Result<Vec<Duration>> {
 
 /// Kills the leader's daemon with its link cut, so that no peer is notified, and restarts it once
 /// writes are accepted again. Returns all accepted writes.
-fn lose_leader(store: &Store, kill: usize) -> Result<Vec<Accepted>> {
+fn kill_leader(store: &Store, kill: usize) -> Result<Vec<Accepted>> {
     let leader = store.leader(0)?;
     let lost = &store.hosts[leader];
     let api = store.api((leader + 1) % MANAGERS)?.within(WAIT_LIMIT);
@@ -83,26 +83,26 @@ fn lose_leader(store: &Store, kill: usize) -> Result<Vec<Accepted>> {
     let writes = Mutex::default();
     thread::scope(|scope| {
         scope.spawn(|| write_until(&over, &api, kill, &writes));
-        let resumed = lose(lost, &writes);
+        let resumed = kill_and_await_write(lost, &writes);
         over.store(true, Ordering::Relaxed);
         resumed
     })?;
     lost.link_up()?;
     lost.start_daemon(&[])?;
-    store.rest()?;
+    store.wait_stable()?;
     Ok(std::mem::take(&mut lock(&writes).accepted))
 }
 
 /// Kills the leader and waits until a write that started afterwards is accepted.
-fn lose(lost: &Host, writes: &Mutex<Writes>) -> Result<()> {
+fn kill_and_await_write(lost: &Host, writes: &Mutex<Writes>) -> Result<()> {
     // The first write through a manager that has just restarted waits until it has caught up.
     eventually("a write is accepted", WAIT_LIMIT, || {
         let writes = lock(writes);
-        let is_well = !writes.accepted.is_empty();
-        ensure!(is_well, "the last was refused: {:?}", writes.refused);
+        let has_accepted = !writes.accepted.is_empty();
+        ensure!(has_accepted, "the last was refused: {:?}", writes.refused);
         Ok(())
     })?;
-    thread::sleep(RUN_UP);
+    thread::sleep(WARM_UP);
     lost.link_down()?;
     lost.kill_daemon()?;
     let gone = Instant::now();

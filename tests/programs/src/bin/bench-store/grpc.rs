@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Bu
 /// The HTTP/2 connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The window increment that, with the initial 64 KiB, gives the maximum connection window.
-const MORE_ROOM: u32 = (1 << 31) - (1 << 16);
+const WINDOW_INCREMENT: u32 = (1 << 31) - (1 << 16);
 /// The default maximum frame size, which this client does not raise.
 const FRAME_BYTES_MAX: usize = 16 << 10;
 
@@ -47,7 +47,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Grpc<S> {
     pub(crate) async fn begin(stream: S, path: &str) -> Result<Self> {
         let mut greeting = PREFACE.to_vec();
         put_frame(&mut greeting, SETTINGS, 0, 0, &[]);
-        put_frame(&mut greeting, WINDOW_UPDATE, 0, 0, &MORE_ROOM.to_be_bytes());
+        put_frame(
+            &mut greeting,
+            WINDOW_UPDATE,
+            0,
+            0,
+            &WINDOW_INCREMENT.to_be_bytes(),
+        );
         let mut stream = BufReader::new(stream);
         stream.write_all(&greeting).await?;
         stream.flush().await?;
@@ -87,9 +93,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Grpc<S> {
                         PING => &frame.payload,
                         _ => &[],
                     };
-                    let mut answer = Vec::new();
-                    put_frame(&mut answer, frame.kind, END, 0, output);
-                    self.send(&answer).await?;
+                    let mut response = Vec::new();
+                    put_frame(&mut response, frame.kind, END, 0, output);
+                    self.send(&response).await?;
                 }
                 RESET | GO_AWAY => bail!("the call was ended by a frame of kind {}", frame.kind),
                 _ => {}
@@ -161,10 +167,10 @@ mod tests {
         bytes
     }
 
-    /// Makes a call that gets `answer`, and returns its result and everything that the client sent.
-    async fn ask(answer: &[Vec<u8>]) -> (Result<()>, Vec<u8>) {
+    /// Makes a call that gets `response`, and returns its result and everything that the client sent.
+    async fn call_with_response(response: &[Vec<u8>]) -> (Result<()>, Vec<u8>) {
         let (ours, mut theirs) = duplex(1 << 16);
-        theirs.write_all(&answer.concat()).await.unwrap();
+        theirs.write_all(&response.concat()).await.unwrap();
         let mut client = Grpc::begin(ours, "/a/b").await.unwrap();
         let outcome = client.call(b"hi").await;
         drop(client);
@@ -174,15 +180,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_ends_with_its_answer_and_the_server_has_its_own_questions_answered() {
-        let answer = [
+    async fn call_completes_and_acks_settings_and_ping() {
+        let response = [
             frame(SETTINGS, 0, 0, &[0, 3, 0, 0, 0, 9]),
             frame(PING, 0, 0, b"are you?"),
             frame(HEADERS, END_HEADERS, 1, b"x"),
             frame(DATA, 0, 1, &[0, 0, 0, 0, 1, 7]),
             frame(HEADERS, END_HEADERS | END, 1, b"x"),
         ];
-        let (outcome, sent) = ask(&answer).await;
+        let (outcome, sent) = call_with_response(&response).await;
         outcome.unwrap();
         let request = frame(DATA, END, 1, b"\0\0\0\0\x02hi");
         let answers = [
@@ -194,9 +200,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_without_a_message_is_a_failure() {
+    async fn response_without_message_fails_call() {
         let failed = frame(HEADERS, END_HEADERS | END, 1, b"x");
-        assert!(ask(&[failed]).await.0.is_err());
-        assert!(ask(&[frame(GO_AWAY, 0, 0, &[0; 8])]).await.0.is_err());
+        assert!(call_with_response(&[failed]).await.0.is_err());
+        assert!(
+            call_with_response(&[frame(GO_AWAY, 0, 0, &[0; 8])])
+                .await
+                .0
+                .is_err()
+        );
     }
 }

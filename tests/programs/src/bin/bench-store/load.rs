@@ -47,11 +47,11 @@ pub(crate) fn write(
 ) -> Result<Load> {
     host.inside(|| {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(write_at_once(endpoint, clients, time, names))
+        runtime.block_on(write_concurrently(endpoint, clients, time, names))
     })
 }
 
-async fn write_at_once(
+async fn write_concurrently(
     endpoint: &Connection,
     clients: usize,
     time: Duration,

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use testhosts::{Report, Words, bench, needs_program};
+use testhosts::{ArgParser, Report, bench, require_program};
 
 /// The command-line options.
 struct Options {
@@ -71,9 +71,9 @@ fn options() -> Result<Option<Options>> {
         round_trips: Vec::new(),
         swarmr: PathBuf::new(),
     };
-    let mut words = Words::given();
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = ArgParser::from_env();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "--help" => {
                 println!(
                     "usage: bench-store [--json] [--rounds N] [--seconds N] [--kills N] \
@@ -82,22 +82,22 @@ fn options() -> Result<Option<Options>> {
                 return Ok(None);
             }
             "--json" => options.json = true,
-            "--rounds" => options.rounds = words.number(&word)?,
-            "--seconds" => options.write = words.seconds(&word)?,
-            "--kills" => options.kills = words.number(&word)?,
-            "--idle" => options.idle = words.seconds(&word)?,
+            "--rounds" => options.rounds = args.number(&arg)?,
+            "--seconds" => options.write = args.seconds(&arg)?,
+            "--kills" => options.kills = args.number(&arg)?,
+            "--idle" => options.idle = args.seconds(&arg)?,
             "--round-trips" => {
-                let list = words.value(&word)?;
+                let list = args.value(&arg)?;
                 let times = list
                     .split(',')
                     .map(|ms| ms.parse().map(Duration::from_millis));
                 let times = times.collect::<Result<_, _>>();
                 options.round_trips = times.context("--round-trips takes numbers, such as 1,80")?;
             }
-            "--swarmr" => options.swarmr = words.file(&word)?,
-            _ => bail!("unknown word {word}; --help shows what there is"),
+            "--swarmr" => options.swarmr = args.file(&arg)?,
+            _ => bail!("unknown word {arg}; --help shows what there is"),
         }
     }
-    needs_program(&options.swarmr)?;
+    require_program(&options.swarmr)?;
     Ok(Some(options))
 }

@@ -12,19 +12,19 @@ use crate::etcd;
 
 pub(crate) const MANAGERS: usize = 3;
 /// Timeout for the managers to become stable.
-const REST: Duration = Duration::from_secs(120);
+const STABLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for one status request.
-const ANSWER: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The system under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Side {
+pub(crate) enum System {
     Swarmr,
     Swarm,
     Etcd,
 }
 
-impl Side {
+impl System {
     pub(crate) const ALL: [Self; 3] = [Self::Swarmr, Self::Swarm, Self::Etcd];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -38,49 +38,54 @@ impl Side {
 
 /// A formed cluster of managers.
 pub(crate) struct Store {
-    side: Side,
+    system: System,
     pub(crate) hosts: Hosts,
 }
 
 impl Store {
-    pub(crate) fn new(side: Side, swarmr: &Path) -> Result<Self> {
+    pub(crate) fn new(system: System, swarmr: &Path) -> Result<Self> {
         let hosts = u8::try_from(MANAGERS)?;
-        let setup = match side {
-            Side::Swarmr => Setup::swarmr(hosts, swarmr),
+        let setup = match system {
+            System::Swarmr => Setup::swarmr(hosts, swarmr),
             // Docker's swarm mode refuses live-restore.
-            Side::Swarm | Side::Etcd => Setup {
+            System::Swarm | System::Etcd => Setup {
                 live_restore: false,
                 ..Setup::engines(hosts)
             },
         };
         let store = Self {
-            side,
+            system,
             hosts: Hosts::new(&setup)?,
         };
-        let formed = match side {
-            Side::Swarmr | Side::Swarm => store.form_swarm(),
-            Side::Etcd => etcd::start(&store.members()),
+        let formed = match system {
+            System::Swarmr | System::Swarm => store.form_swarm(),
+            System::Etcd => etcd::start(&store.members()),
         };
         store
             .hosts
-            .explain(formed.and_then(|()| store.rest()))
-            .with_context(|| format!("three managers of {}", side.name()))?;
+            .explain(formed.and_then(|()| store.wait_stable()))
+            .with_context(|| format!("three managers of {}", system.name()))?;
         Ok(store)
     }
 
     /// Waits until all managers are reachable and there is a leader.
-    pub(crate) fn rest(&self) -> Result<()> {
-        eventually("the managers are stable", REST, || match self.side {
-            Side::Swarmr | Side::Swarm => self.api(0)?.within(ANSWER).at_rest(MANAGERS, MANAGERS),
-            Side::Etcd => self.leader(0).map(drop),
+    pub(crate) fn wait_stable(&self) -> Result<()> {
+        eventually("the managers are stable", STABLE_TIMEOUT, || {
+            match self.system {
+                System::Swarmr | System::Swarm => self
+                    .api(0)?
+                    .within(RESPONSE_TIMEOUT)
+                    .ensure_stable(MANAGERS, MANAGERS),
+                System::Etcd => self.leader(0).map(drop),
+            }
         })
     }
 
     /// Returns the index of the leader's host, as host `by` sees it.
     pub(crate) fn leader(&self, by: usize) -> Result<usize> {
-        let leader = match self.side {
-            Side::Swarmr | Side::Swarm => self.api(by)?.within(ANSWER).leader()?,
-            Side::Etcd => etcd::leader(&self.members())?,
+        let leader = match self.system {
+            System::Swarmr | System::Swarm => self.api(by)?.within(RESPONSE_TIMEOUT).leader()?,
+            System::Etcd => etcd::leader(&self.members())?,
         };
         let found = self.hosts.iter().position(|host| host.address() == leader);
         found.with_context(|| format!("the leader's address {leader} is no host's"))
@@ -88,17 +93,19 @@ impl Store {
 
     /// Returns the Docker API of the host with this index.
     pub(crate) fn api(&self, number: usize) -> Result<Api> {
-        match self.side {
-            Side::Swarmr => self.hosts[number].swarmr_api(),
-            Side::Swarm | Side::Etcd => self.hosts[number].engine(),
+        match self.system {
+            System::Swarmr => self.hosts[number].swarmr_api(),
+            System::Swarm | System::Etcd => self.hosts[number].engine(),
         }
     }
 
     /// Returns the write endpoint of the host with this index.
-    pub(crate) fn door(&self, number: usize) -> Result<Connection> {
-        Ok(match self.side {
-            Side::Swarmr | Side::Swarm => Connection::Docker(self.api(number)?.socket().to_owned()),
-            Side::Etcd => Connection::Etcd(etcd::address(&self.hosts[number])),
+    pub(crate) fn write_endpoint(&self, number: usize) -> Result<Connection> {
+        Ok(match self.system {
+            System::Swarmr | System::Swarm => {
+                Connection::Docker(self.api(number)?.socket().to_owned())
+            }
+            System::Etcd => Connection::Etcd(etcd::address(&self.hosts[number])),
         })
     }
 
@@ -106,9 +113,9 @@ impl Store {
     fn form_swarm(&self) -> Result<()> {
         self.hosts.each(|host| {
             host.start_engine()?;
-            match self.side {
-                Side::Swarmr => host.start_daemon(&[]),
-                Side::Swarm | Side::Etcd => Ok(()),
+            match self.system {
+                System::Swarmr => host.start_daemon(&[]),
+                System::Swarm | System::Etcd => Ok(()),
             }
         })?;
         let first = &self.hosts[0];
@@ -118,7 +125,7 @@ impl Store {
         let manager = format!("{address}:2377");
         for host in self.hosts.iter().skip(1) {
             let own = host.address().to_string();
-            let words = [
+            let args = [
                 "swarm",
                 "join",
                 "--token",
@@ -127,16 +134,16 @@ impl Store {
                 &own,
                 &manager,
             ];
-            self.command(host, &words)?;
+            self.command(host, &args)?;
         }
         Ok(())
     }
 
     /// Runs Docker's client.
-    fn command(&self, host: &Host, words: &[&str]) -> Result<String> {
-        let output = match self.side {
-            Side::Swarmr => host.docker_on_swarmr(words),
-            Side::Swarm | Side::Etcd => host.docker(words),
+    fn command(&self, host: &Host, args: &[&str]) -> Result<String> {
+        let output = match self.system {
+            System::Swarmr => host.docker_on_swarmr(args),
+            System::Swarm | System::Etcd => host.docker(args),
         };
         output.and_then(Output::ok)
     }

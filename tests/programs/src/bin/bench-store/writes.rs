@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use testhosts::{Host, Report, quantile};
 
 use crate::load::{self, Load};
-use crate::store::{MANAGERS, Side, Store};
+use crate::store::{MANAGERS, Store, System};
 
 const CLIENTS: [usize; 4] = [1, 16, 64, 256];
 /// Number of clients that also write through a follower.
@@ -27,20 +27,20 @@ const ROWS: [(&str, &str); 7] = [
     ("latency_p99_64", "ms"),
 ];
 /// Pause before each measurement.
-const REST: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Above this share of their CPU, the clients may be the bottleneck.
-const MOST_CPU_SHARE: f64 = 0.8;
+const MAX_CPU_SHARE: f64 = 0.8;
 const FLUSHES: usize = 200;
 
 /// The manager that receives the writes.
 #[derive(Debug, Clone, Copy)]
-enum Through {
+enum WriteTarget {
     Leader,
     Follower,
 }
 
 /// The samples, by row and system.
-type Samples = BTreeMap<(String, Side), Vec<f64>>;
+type Samples = BTreeMap<(String, System), Vec<f64>>;
 
 /// Adds the write rows, each compared with Docker Swarm and with etcd.
 pub(crate) fn measure(
@@ -52,61 +52,66 @@ pub(crate) fn measure(
     let mut samples = Samples::new();
     let mut flushes = Vec::new();
     for round in 1..=rounds {
-        for side in Side::ALL {
-            eprintln!("round {round} of {rounds}, {}", side.name());
-            let store = Store::new(side, swarmr)?;
+        for system in System::ALL {
+            eprintln!("round {round} of {rounds}, {}", system.name());
+            let store = Store::new(system, swarmr)?;
             flushes.push(flush_ms(store.hosts[0].folder())?);
-            let done = write(&store, side, time, &mut samples);
+            let done = write(&store, system, time, &mut samples);
             store
                 .hosts
                 .explain(done)
-                .with_context(|| format!("round {round}, {}", side.name()))?;
+                .with_context(|| format!("round {round}, {}", system.name()))?;
         }
     }
     for (row, unit) in ROWS {
-        let of = |side| {
-            let measured = samples.get(&(row.to_owned(), side));
+        let of = |system| {
+            let measured = samples.get(&(row.to_owned(), system));
             measured.cloned().unwrap_or_default()
         };
-        let ours = of(Side::Swarmr);
-        let beside = |side: Side| (side.name(), of(side));
-        report.beside(row, unit, ours.clone(), beside(Side::Swarm));
-        report.beside(&format!("{row}_etcd"), unit, ours, beside(Side::Etcd));
+        let ours = of(System::Swarmr);
+        let compare_with = |system: System| (system.name(), of(system));
+        report.compare_with(row, unit, ours.clone(), compare_with(System::Swarm));
+        report.compare_with(
+            &format!("{row}_etcd"),
+            unit,
+            ours,
+            compare_with(System::Etcd),
+        );
     }
-    report.alone("fdatasync_p50", "ms", flushes);
+    report.add("fdatasync_p50", "ms", flushes);
     Ok(())
 }
 
-fn write(store: &Store, side: Side, time: Duration, samples: &mut Samples) -> Result<()> {
+fn write(store: &Store, system: System, time: Duration, samples: &mut Samples) -> Result<()> {
     let mut add = |row: String, value: f64| {
         eprintln!("  {row:<20} {value:>10.2}");
-        samples.entry((row, side)).or_default().push(value);
+        samples.entry((row, system)).or_default().push(value);
     };
     for clients in CLIENTS {
-        let load = load_with(store, Through::Leader, clients, time)?;
+        let load = load_with(store, WriteTarget::Leader, clients, time)?;
         add(format!("writes_{clients}"), load.rate());
         for (part, name) in [(0.5, "p50"), (0.99, "p99")] {
             let took = quantile(&load.took, part).context("nothing was written")?;
             add(format!("latency_{name}_{clients}"), ms(took));
         }
     }
-    let load = load_with(store, Through::Follower, THROUGH_FOLLOWER, time)?;
+    let load = load_with(store, WriteTarget::Follower, THROUGH_FOLLOWER, time)?;
     add(format!("writes_{THROUGH_FOLLOWER}_follower"), load.rate());
     Ok(())
 }
 
 /// Runs the clients and prints the CPU usage.
-fn load_with(store: &Store, through: Through, clients: usize, time: Duration) -> Result<Load> {
-    thread::sleep(REST);
-    store.rest()?;
+fn load_with(store: &Store, through: WriteTarget, clients: usize, time: Duration) -> Result<Load> {
+    thread::sleep(SETTLE_TIME);
+    store.wait_stable()?;
     let leader = store.leader(0)?;
     let to = match through {
-        Through::Leader => leader,
-        Through::Follower => (leader + 1) % MANAGERS,
+        WriteTarget::Leader => leader,
+        WriteTarget::Follower => (leader + 1) % MANAGERS,
     };
     let cpu = || store.hosts.iter().map(Host::cpu).sum::<Duration>();
     let host = &store.hosts[to];
-    let endpoint = store.door(to)?;
+    let endpoint = store.write_endpoint(to)?;
     let before = cpu();
     let load = load::write(host, &endpoint, clients, time, &format!("w{clients}-{to}"))?;
     let each = cpu().saturating_sub(before).as_secs_f64() / load.took.len() as f64;
@@ -116,7 +121,7 @@ fn load_with(store: &Store, through: Through, clients: usize, time: Duration) ->
         share * 100.0,
         each * 1e6
     );
-    if share > MOST_CPU_SHARE {
+    if share > MAX_CPU_SHARE {
         eprintln!("  the clients were at their limit: the managers may do more");
     }
     if store.leader(0).ok() != Some(leader) {

@@ -15,13 +15,13 @@ const DEADLINE: Duration = Duration::from_secs(20);
 
 /// The results of the requests.
 #[derive(Debug, Default)]
-pub(crate) struct Answers {
+pub(crate) struct Responses {
     took: Vec<Duration>,
     /// The client addresses that the server saw.
     pub(crate) seen: BTreeSet<String>,
 }
 
-impl Answers {
+impl Responses {
     pub(crate) fn per_second(&self) -> f64 {
         self.took.len() as f64 / TIME.as_secs_f64()
     }
@@ -33,34 +33,38 @@ impl Answers {
 }
 
 /// Runs `callers` concurrent clients against `server`.
-pub(crate) fn ask(client: &Client, server: SocketAddr, callers: usize) -> Result<Answers> {
+pub(crate) fn run_clients(
+    client: &Client,
+    server: SocketAddr,
+    callers: usize,
+) -> Result<Responses> {
     client.inside(|| {
         let until = Instant::now() + TIME;
         thread::scope(|scope| {
             // Threads spawned here inherit the client's network namespace.
-            let asking: Vec<_> = (0..callers)
-                .map(|_| scope.spawn(|| ask_until(until, server)))
+            let threads: Vec<_> = (0..callers)
+                .map(|_| scope.spawn(|| request_until(until, server)))
                 .collect();
-            let mut all = Answers::default();
-            for caller in asking {
-                let answers = caller.join().unwrap_or_else(|_| Err(anyhow!("panicked")))?;
-                all.took.extend(answers.took);
-                all.seen.extend(answers.seen);
+            let mut all = Responses::default();
+            for caller in threads {
+                let responses = caller.join().unwrap_or_else(|_| Err(anyhow!("panicked")))?;
+                all.took.extend(responses.took);
+                all.seen.extend(responses.seen);
             }
             Ok(all)
         })
     })
 }
 
-fn ask_until(until: Instant, server: SocketAddr) -> Result<Answers> {
-    let mut answers = Answers::default();
+fn request_until(until: Instant, server: SocketAddr) -> Result<Responses> {
+    let mut responses = Responses::default();
     loop {
         let begin = Instant::now();
         if begin >= until {
-            return Ok(answers);
+            return Ok(responses);
         }
         let reply = http::get(server, "/", DEADLINE)?;
-        answers.took.push(begin.elapsed());
-        answers.seen.extend(reply.word("client"));
+        responses.took.push(begin.elapsed());
+        responses.seen.extend(reply.word("client"));
     }
 }

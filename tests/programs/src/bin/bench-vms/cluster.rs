@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use testhosts::http::Api;
-use testhosts::{Machine, Machines, image_archive, patiently};
+use testhosts::{Machine, Machines, eventually_on_vm, image_archive};
 
 const MACHINES: usize = 3;
 /// A long timeout, because emulated machines take minutes for what normally takes seconds.
@@ -17,12 +17,12 @@ const CONNTRACK_MAX: u32 = 131_072;
 
 /// The system under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Side {
+pub(crate) enum System {
     Swarmr,
     Swarm,
 }
 
-impl Side {
+impl System {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Swarmr => "swarmr",
@@ -40,16 +40,16 @@ impl Side {
 }
 
 pub(crate) struct Cluster {
-    side: Side,
+    system: System,
     pub(crate) machines: Machines,
 }
 
 impl Cluster {
-    pub(crate) fn new(side: Side, package: &Path) -> Result<Self> {
+    pub(crate) fn new(system: System, package: &Path) -> Result<Self> {
         let images = image_archive()?;
-        let machines = match side {
-            Side::Swarmr => Machines::up(MACHINES, package)?,
-            Side::Swarm => Machines::boot(MACHINES)?,
+        let machines = match system {
+            System::Swarmr => Machines::up(MACHINES, package)?,
+            System::Swarm => Machines::boot(MACHINES)?,
         };
         thread::scope(|scope| {
             let load = |machine: &Machine| {
@@ -66,46 +66,46 @@ impl Cluster {
             let set = format!("echo {CONNTRACK_MAX} >/proc/sys/net/netfilter/nf_conntrack_max");
             machine.run(&set)?.ok()?;
         }
-        let cluster = Self { side, machines };
-        if side == Side::Swarm {
+        let cluster = Self { system, machines };
+        if system == System::Swarm {
             cluster.form()?;
         }
-        patiently("all members are available", || {
-            cluster.api().at_rest(MACHINES, MACHINES)
+        eventually_on_vm("all members are available", || {
+            cluster.api().ensure_stable(MACHINES, MACHINES)
         })?;
         Ok(cluster)
     }
 
-    pub(crate) const fn side(&self) -> Side {
-        self.side
+    pub(crate) const fn system(&self) -> System {
+        self.system
     }
 
     /// Returns the cluster's API on the first machine.
     pub(crate) fn api(&self) -> Api {
         let first = &self.machines[0];
-        let api = match self.side {
-            Side::Swarmr => first.swarmr_api(),
-            Side::Swarm => first.engine(),
+        let api = match self.system {
+            System::Swarmr => first.swarmr_api(),
+            System::Swarm => first.engine(),
         };
         api.within(WAIT_LIMIT)
     }
 
     /// Runs Docker's client on the first machine.
-    pub(crate) fn docker(&self, words: &str) -> Result<String> {
-        let socket = match self.side {
-            Side::Swarmr => "/run/swarmr/docker.sock",
-            Side::Swarm => "/run/docker.sock",
+    pub(crate) fn docker(&self, args: &str) -> Result<String> {
+        let socket = match self.system {
+            System::Swarmr => "/run/swarmr/docker.sock",
+            System::Swarm => "/run/docker.sock",
         };
         let first = &self.machines[0];
         first
-            .run(&format!("docker --host unix://{socket} {words}"))?
+            .run(&format!("docker --host unix://{socket} {args}"))?
             .ok()
     }
 
     /// Waits until `replicas` tasks of a service are running. A task that is still starting would
     /// take CPU time from the measurement.
     pub(crate) fn runs(&self, service: &str, replicas: u64) -> Result<()> {
-        patiently(&format!("all tasks of {service} run"), || {
+        eventually_on_vm(&format!("all tasks of {service} run"), || {
             let services = self.api().get("/services?status=true")?;
             let mut services = services.as_array().into_iter().flatten();
             let found = services.find(|it| it["Spec"]["Name"] == service);
@@ -121,7 +121,7 @@ impl Cluster {
             let containers = machine.engine().service_containers(service);
             containers.is_ok_and(|all| !all.is_empty())
         };
-        patiently("the task runs", || {
+        eventually_on_vm("the task runs", || {
             let (with, without): (Vec<_>, Vec<_>) = self.machines.iter().partition(runs);
             match (&with[..], &without[..]) {
                 ([with], [without, ..]) => Ok((*with, *without)),

@@ -10,9 +10,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use testhosts::{Report, Words, bench};
+use testhosts::{ArgParser, Report, bench};
 
-use cluster::{Cluster, Side};
+use cluster::{Cluster, System};
 use measure::{ROWS, Samples};
 
 /// The command-line options.
@@ -29,18 +29,18 @@ fn main() -> ExitCode {
 fn run(options: &Options) -> Result<()> {
     let mut samples = Samples::new();
     for round in 1..=options.rounds {
-        for side in [Side::Swarmr, Side::Swarm] {
-            eprintln!("round {round} of {}, {}", options.rounds, side.name());
-            let cluster = Cluster::new(side, &options.package)?;
+        for system in [System::Swarmr, System::Swarm] {
+            eprintln!("round {round} of {}, {}", options.rounds, system.name());
+            let cluster = Cluster::new(system, &options.package)?;
             measure::all(&cluster, &mut samples)
-                .with_context(|| format!("round {round}, {}", side.name()))?;
+                .with_context(|| format!("round {round}, {}", system.name()))?;
         }
     }
     let mut report = Report::default();
     for (row, unit) in ROWS {
-        let of = |side| samples.get(&(row, side)).cloned().unwrap_or_default();
-        let peer = (Side::Swarm.name(), of(Side::Swarm));
-        report.beside(row, unit, of(Side::Swarmr), peer);
+        let of = |system| samples.get(&(row, system)).cloned().unwrap_or_default();
+        let peer = (System::Swarm.name(), of(System::Swarm));
+        report.compare_with(row, unit, of(System::Swarmr), peer);
     }
     print!("{}", report.text(options.json));
     Ok(())
@@ -52,13 +52,13 @@ fn options() -> Result<Option<Options>> {
         rounds: 1,
         package: PathBuf::new(),
     };
-    let mut words = Words::given();
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = ArgParser::from_env();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "--json" => options.json = true,
-            "--rounds" => options.rounds = words.number(&word)?,
-            "--package" => options.package = words.file(&word)?,
-            _ => bail!("unknown word {word}; there are --json, --rounds N and --package FILE"),
+            "--rounds" => options.rounds = args.number(&arg)?,
+            "--package" => options.package = args.file(&arg)?,
+            _ => bail!("unknown word {arg}; there are --json, --rounds N and --package FILE"),
         }
     }
     ensure!(

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{End, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, Probe, patiently};
+use testhosts::{IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, LinkEnd, Probe, eventually_on_vm};
 
-use crate::callers::ask;
-use crate::cluster::{Cluster, Side};
+use crate::callers::run_clients;
+use crate::cluster::{Cluster, System};
 
 /// All rows with their units, in output order. Scripts depend on the names.
 pub(crate) const ROWS: [(&str, &str); 10] = [
@@ -25,7 +25,7 @@ pub(crate) const ROWS: [(&str, &str); 10] = [
 ];
 
 /// The samples, by row and system.
-pub(crate) type Samples = BTreeMap<(&'static str, Side), Vec<f64>>;
+pub(crate) type Samples = BTreeMap<(&'static str, System), Vec<f64>>;
 
 /// The networks. Each has a global service of the same name.
 const NETWORKS: [&str; 2] = ["plain", "secret"];
@@ -41,16 +41,16 @@ const CALLERS: usize = 8;
 /// Requests per second during an update, and a response timeout that allows for a busy emulated
 /// machine.
 const RATE: u32 = 5;
-const ANSWER: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) fn all(cluster: &Cluster, samples: &mut Samples) -> Result<()> {
-    let side = cluster.side();
+    let system = cluster.system();
     let mut add = |row: &'static str, value: f64| {
         eprintln!("  {row:<24} {value:>10.2}");
-        samples.entry((row, side)).or_default().push(value);
+        samples.entry((row, system)).or_default().push(value);
     };
     overlays(cluster, &mut add).context("overlay networks")?;
-    if side == Side::Swarmr {
+    if system == System::Swarmr {
         wireguard(cluster, &mut add).context("WireGuard alone")?;
     }
     vip(cluster, &mut add).context("a service's address")?;
@@ -60,7 +60,7 @@ pub(crate) fn all(cluster: &Cluster, samples: &mut Samples) -> Result<()> {
 
 /// Measures from a container to one on another machine.
 fn overlays(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()> {
-    let options = cluster.side().network_options();
+    let options = cluster.system().network_options();
     let slowdown = cluster.machines.slowdown()?;
     let rows = [
         ("overlay_plain", "overlay_plain_ping"),
@@ -105,7 +105,7 @@ fn wireguard(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Resu
         );
         machines[own].run(&script)?.ok()?;
     }
-    let [from, to] = [0, 1].map(|number| End::site(machines[number], addresses[number]));
+    let [from, to] = [0, 1].map(|number| LinkEnd::site(machines[number], addresses[number]));
     let megabits = from.measure(&to)?.gigabits * 1_000.0;
     add("wireguard_alone", megabits / cluster.machines.slowdown()?);
     Ok(())
@@ -118,7 +118,7 @@ fn vip(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()>
     ))?;
     cluster.runs("inside", 3)?;
     let from = container(cluster, 0, NETWORKS[0])?;
-    let address = patiently("the service answers", || {
+    let address = eventually_on_vm("the service answers", || {
         let service = cluster.api().get("/services/inside")?;
         let vip = service["Endpoint"]["VirtualIPs"][0]["Addr"].as_str();
         let vip = vip.and_then(|vip| vip.split('/').next());
@@ -149,14 +149,14 @@ fn mesh(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()
     let mesh = SocketAddr::from((without.address(), MESH));
     let client = cluster.machines.client();
     for port in [direct, mesh] {
-        patiently("the port answers", || {
-            client.get(port, "/", ANSWER).map(drop)
+        eventually_on_vm("the port answers", || {
+            client.get(port, "/", RESPONSE_TIMEOUT).map(drop)
         })?;
     }
-    let near = ask(client, direct, 1)?;
-    let far = ask(client, mesh, 1)?;
+    let near = run_clients(client, direct, 1)?;
+    let far = run_clients(client, mesh, 1)?;
     add("mesh_latency_added", far.median_ms()? - near.median_ms()?);
-    let many = ask(client, mesh, CALLERS)?;
+    let many = run_clients(client, mesh, CALLERS)?;
     add("mesh_connections", many.per_second());
     eprintln!(
         "  the server saw {:?}, the client is {}",
@@ -179,12 +179,12 @@ fn update(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<
         .map(|machine| SocketAddr::from((machine.address(), UPDATED)))
         .collect();
     cluster.runs("web", 3)?;
-    patiently("all machines answer", || {
+    eventually_on_vm("all machines answer", || {
         ports
             .iter()
-            .try_for_each(|port| client.get(*port, "/", ANSWER).map(drop))
+            .try_for_each(|port| client.get(*port, "/", RESPONSE_TIMEOUT).map(drop))
     })?;
-    let probe = Probe::start_within(client, ports, RATE, ANSWER)?;
+    let probe = Probe::start_within(client, ports, RATE, RESPONSE_TIMEOUT)?;
     cluster.docker(&format!(
         "service update --quiet --no-resolve-image --image {IMAGE_WEB_2} web"
     ))?;
@@ -199,9 +199,9 @@ fn update(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<
     Ok(())
 }
 
-fn container<'a>(cluster: &'a Cluster, machine: usize, service: &str) -> Result<End<'a>> {
-    patiently("the container runs", || {
-        End::container(&cluster.machines[machine], service)
+fn container<'a>(cluster: &'a Cluster, machine: usize, service: &str) -> Result<LinkEnd<'a>> {
+    eventually_on_vm("the container runs", || {
+        LinkEnd::container(&cluster.machines[machine], service)
     })
 }
 

@@ -16,13 +16,13 @@ pub(crate) const REST: Duration = Duration::from_secs(180);
 
 /// The system under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Side {
+pub(crate) enum System {
     Swarmr,
     Swarm,
     Nomad,
 }
 
-impl Side {
+impl System {
     /// Parses a comma-separated list of systems.
     pub(crate) fn select(names: &str) -> Result<Vec<Self>> {
         let named = |name: &str| match name {
@@ -31,10 +31,10 @@ impl Side {
             "nomad" => Ok(Self::Nomad),
             other => bail!("--only takes swarmr, swarm or nomad, not {other:?}"),
         };
-        let mut sides = names.split(',').map(named).collect::<Result<Vec<_>>>()?;
-        sides.sort();
-        sides.dedup();
-        Ok(sides)
+        let mut systems = names.split(',').map(named).collect::<Result<Vec<_>>>()?;
+        systems.sort();
+        systems.dedup();
+        Ok(systems)
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -58,7 +58,7 @@ impl Side {
             Self::Nomad => Setup::engines(hosts),
         };
         Hosts::with_engines(&Setup {
-            own_files: true,
+            copy_programs: true,
             ..setup
         })
     }
@@ -95,11 +95,11 @@ mod tests {
 
     #[test]
     fn selection_takes_one_system_or_several() {
-        assert_eq!(Side::select("swarm").unwrap(), [Side::Swarm]);
+        assert_eq!(System::select("swarm").unwrap(), [System::Swarm]);
         assert_eq!(
-            Side::select("nomad,swarmr").unwrap(),
-            [Side::Swarmr, Side::Nomad]
+            System::select("nomad,swarmr").unwrap(),
+            [System::Swarmr, System::Nomad]
         );
-        assert!(Side::select("swarm,kubernetes").is_err());
+        assert!(System::select("swarm,kubernetes").is_err());
     }
 }

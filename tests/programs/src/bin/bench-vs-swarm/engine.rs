@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use serde_json::json;
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1};
 
-use crate::cluster::{MANAGERS, Side};
+use crate::cluster::{MANAGERS, System};
 use crate::measure::{PORT, WAIT_LIMIT, joined, ms};
 use crate::report::Report;
 use crate::rows::{Floor, Row};
@@ -29,7 +29,7 @@ pub(crate) fn floors(rows: &[Row], report: &mut Report) -> Result<()> {
     if !rows.contains(&Row::TaskStart) && !rows.contains(&Row::Converge60) {
         return Ok(());
     }
-    let hosts = Side::Nomad.hosts(None)?;
+    let hosts = System::Nomad.hosts(None)?;
     let network = json!({"Name": USER_BRIDGE});
     hosts.each(|host| host.engine()?.post("/networks/create", &network))?;
     for time in starts_on(&hosts, USER_BRIDGE)? {

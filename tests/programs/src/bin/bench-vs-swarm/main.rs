@@ -16,9 +16,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail, ensure};
-use testhosts::{Words, bench};
+use testhosts::{ArgParser, bench};
 
-use cluster::Side;
+use cluster::System;
 use report::Report;
 use rows::Row;
 
@@ -29,7 +29,7 @@ struct Options {
     rows: Vec<Row>,
     swarmr: Option<PathBuf>,
     nomad: Option<PathBuf>,
-    sides: Vec<Side>,
+    systems: Vec<System>,
 }
 
 fn main() -> ExitCode {
@@ -39,13 +39,13 @@ fn main() -> ExitCode {
 fn run(options: &Options) -> Result<()> {
     let mut report = Report::new(&options.rows);
     for round in 1..=options.rounds {
-        for &side in &options.sides {
-            if !options.rows.iter().any(|row| row.applies_to(side)) {
+        for &system in &options.systems {
+            if !options.rows.iter().any(|row| row.applies_to(system)) {
                 continue;
             }
-            eprintln!("round {round} of {}, {}", options.rounds, side.name());
-            measure::round(side, options, &mut report)
-                .with_context(|| format!("round {round}, {}", side.name()))?;
+            eprintln!("round {round} of {}, {}", options.rounds, system.name());
+            measure::round(system, options, &mut report)
+                .with_context(|| format!("round {round}, {}", system.name()))?;
         }
         engine::floors(&options.rows, &mut report)
             .with_context(|| format!("round {round}, the engine alone"))?;
@@ -66,45 +66,45 @@ fn options() -> Result<Option<Options>> {
         rows: Row::ALL.to_vec(),
         swarmr: None,
         nomad: None,
-        sides: Vec::new(),
+        systems: Vec::new(),
     };
-    let mut words = Words::given();
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = ArgParser::from_env();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "--help" => {
                 print!("{}", usage());
                 return Ok(None);
             }
             "--json" => options.json = true,
-            "--rounds" => options.rounds = words.number(&word)?,
-            "--rows" => options.rows = Row::select(&words.value(&word)?)?,
-            "--swarmr" => options.swarmr = Some(words.file(&word)?),
-            "--nomad" => options.nomad = Some(words.file(&word)?),
-            "--only" => options.sides = Side::select(&words.value(&word)?)?,
+            "--rounds" => options.rounds = args.number(&arg)?,
+            "--rows" => options.rows = Row::select(&args.value(&arg)?)?,
+            "--swarmr" => options.swarmr = Some(args.file(&arg)?),
+            "--nomad" => options.nomad = Some(args.file(&arg)?),
+            "--only" => options.systems = System::select(&args.value(&arg)?)?,
             other => bail!("unknown option {other}; --help lists the options"),
         }
     }
-    if options.sides.is_empty() {
-        options.sides = vec![Side::Swarmr, Side::Swarm];
+    if options.systems.is_empty() {
+        options.systems = vec![System::Swarmr, System::Swarm];
         if options.nomad.is_some() {
-            options.sides.push(Side::Nomad);
+            options.systems.push(System::Nomad);
         }
     }
-    for (side, program) in [
-        (Side::Swarmr, &options.swarmr),
-        (Side::Nomad, &options.nomad),
+    for (system, program) in [
+        (System::Swarmr, &options.swarmr),
+        (System::Nomad, &options.nomad),
     ] {
         ensure!(
-            !options.sides.contains(&side) || program.as_ref().is_some_and(|it| it.is_file()),
+            !options.systems.contains(&system) || program.as_ref().is_some_and(|it| it.is_file()),
             "--{} PATH is needed: the program to measure",
-            side.name()
+            system.name()
         );
     }
     Ok(Some(options))
 }
 
 fn usage() -> String {
-    let rows = Row::ALL.map(|row| format!("  {:<16} {}\n", row.name(), row.what()));
+    let rows = Row::ALL.map(|row| format!("  {:<16} {}\n", row.name(), row.description()));
     format!(
         "bench-vs-swarm [--json] [--rounds N] [--rows ROW,...] [--only swarmr,swarm,nomad] \
          [--swarmr PATH] [--nomad PATH]\n\nRows:\n{}",

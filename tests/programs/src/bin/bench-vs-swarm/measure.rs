@@ -12,7 +12,7 @@ use serde_json::json;
 use testhosts::http::Api;
 use testhosts::{Apps, Host, Hosts, config_body, eventually};
 
-use crate::cluster::{Cluster, MANAGERS, Side, WORKER};
+use crate::cluster::{Cluster, MANAGERS, System, WORKER};
 use crate::nomad::Nomad;
 use crate::report::Report;
 use crate::rows::{Floor, Row};
@@ -27,23 +27,23 @@ pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(180);
 const SETTLE: Duration = Duration::from_secs(5);
 const IDLE: Duration = Duration::from_secs(30);
 /// Duration of a write benchmark.
-const WRITING: Duration = Duration::from_secs(5);
+const WRITE_DURATION: Duration = Duration::from_secs(5);
 /// Samples of the task start time per round.
 const STARTS: usize = 5;
 /// Number of clients that write during a leader failover, and the timeout of each attempt.
 const FAILOVER_CLIENTS: u32 = 8;
-const ATTEMPT: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Measures the selected rows on fresh hosts.
-pub(crate) fn round(side: Side, options: &Options, report: &mut Report) -> Result<()> {
-    let hosts = side.hosts(options.swarmr.as_deref())?;
+pub(crate) fn round(system: System, options: &Options, report: &mut Report) -> Result<()> {
+    let hosts = system.hosts(options.swarmr.as_deref())?;
     disk_floor(&hosts[0], report)?;
-    let mut add = |row, value| report.add(row, side, value);
-    hosts.explain(rows(side, &hosts, options, &mut add))
+    let mut add = |row, value| report.add(row, system, value);
+    hosts.explain(rows(system, &hosts, options, &mut add))
 }
 
 fn rows(
-    side: Side,
+    system: System,
     hosts: &Hosts,
     options: &Options,
     add: &mut impl FnMut(Row, f64),
@@ -52,11 +52,11 @@ fn rows(
     for time in engine::starts(hosts)? {
         add(Row::EngineStart, ms(time));
     }
-    if side == Side::Nomad {
+    if system == System::Nomad {
         let program = options.nomad.as_deref().context("no Nomad to measure")?;
         return common_rows(&Nomad::start(hosts, program)?, options, add);
     }
-    let cluster = Swarm { side, hosts };
+    let cluster = Swarm { system, hosts };
     add(Row::Init, ms(cluster.init()?));
     for time in cluster.join()? {
         add(Row::Join, ms(time));
@@ -180,28 +180,28 @@ fn leader_failover(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Re
         // With its link cut the old leader accepts nothing more.
         leader.link_down()?;
         let off = scope.spawn(|| leader.power_off());
-        let (tell, told) = channel();
+        let (sender, receiver) = channel();
         for (client, manager) in (1..=FAILOVER_CLIENTS).zip(survivors.cycle()) {
-            let tell = tell.clone();
+            let sender = sender.clone();
             scope.spawn(move || {
                 // A write that was forwarded to the dead leader may hang until its timeout. If all
                 // clients retried at once, the result would be rounded up to a multiple of it.
-                let mut timeout = ATTEMPT * client / FAILOVER_CLIENTS;
+                let mut timeout = ATTEMPT_TIMEOUT * client / FAILOVER_CLIENTS;
                 for attempt in 0_usize.. {
                     let name = format!("failover-{client}-{attempt}");
                     if stop.load(Ordering::Relaxed) {
                         return;
                     }
                     if cluster.write(manager, &name, timeout).is_ok() {
-                        let _ = tell.send(begin.elapsed());
+                        let _ = sender.send(begin.elapsed());
                         return;
                     }
-                    timeout = ATTEMPT;
+                    timeout = ATTEMPT_TIMEOUT;
                     thread::sleep(Duration::from_millis(5));
                 }
             });
         }
-        let first = told.recv_timeout(WAIT_LIMIT);
+        let first = receiver.recv_timeout(WAIT_LIMIT);
         stop.store(true, Ordering::Relaxed);
         joined(off)?;
         first.context("no write was accepted after the leader was killed")
@@ -221,7 +221,7 @@ fn writes(api: &Api, clients: usize) -> Result<f64> {
                 scope.spawn(move || -> Result<()> {
                     let mut connection = api.connect()?;
                     for number in 0_usize.. {
-                        if begin.elapsed() >= WRITING {
+                        if begin.elapsed() >= WRITE_DURATION {
                             break;
                         }
                         let name = format!("write-{clients}-{client}-{number}");

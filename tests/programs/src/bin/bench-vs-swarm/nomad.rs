@@ -143,10 +143,10 @@ fn launch(hosts: &Hosts, host: &Host, flags: &[String]) -> Result<PathBuf> {
     let script = include_str!("nomad.sh");
     let cgroup = format!("{}-nomad-{}", hosts.name(), host.name());
     let bind = format!("-bind={}", host.address());
-    let words = [
+    let args = [
         "unshare", "--mount", "bash", "-c", script, "nomad.sh", &cgroup, &bind,
     ];
-    host.launch("nomad", &[&words.map(str::to_owned), flags].concat())
+    host.launch("nomad", &[&args.map(str::to_owned), flags].concat())
 }
 
 /// Fails unless every client is ready with a healthy Docker driver, and every server is a voter.

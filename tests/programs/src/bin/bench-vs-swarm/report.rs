@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde_json::json;
 
-use crate::cluster::Side;
+use crate::cluster::System;
 use crate::rows::{Floor, Row};
 
 /// All samples, by row and system.
@@ -13,7 +13,7 @@ use crate::rows::{Floor, Row};
 pub(crate) struct Report {
     /// The selected rows. Samples of others are discarded.
     rows: Vec<Row>,
-    samples: BTreeMap<(Row, Side), Vec<f64>>,
+    samples: BTreeMap<(Row, System), Vec<f64>>,
     /// The machine's lower bounds, as a reference for the rows.
     floors: BTreeMap<Floor, Vec<f64>>,
 }
@@ -27,12 +27,12 @@ impl Report {
         }
     }
 
-    pub(crate) fn add(&mut self, row: Row, side: Side, value: f64) {
+    pub(crate) fn add(&mut self, row: Row, system: System, value: f64) {
         if !self.rows.contains(&row) {
             return;
         }
         eprintln!("  {:<16} {:>10} {}", row.name(), number(value), row.unit());
-        self.samples.entry((row, side)).or_default().push(value);
+        self.samples.entry((row, system)).or_default().push(value);
     }
 
     /// Adds a sample of a lower bound, in milliseconds.
@@ -46,12 +46,12 @@ impl Report {
     pub(crate) fn json(&self) -> String {
         let mut text = String::new();
         for peer in self.peers() {
-            let suffix = if peer == Side::Nomad { "_nomad" } else { "" };
+            let suffix = if peer == System::Nomad { "_nomad" } else { "" };
             for &row in self.rows.iter().filter(|row| row.applies_to(peer)) {
                 let line = json!({
                     "name": format!("{}{suffix}", row.name()),
-                    "value": self.median(row, Side::Swarmr),
-                    "range": self.range(row, Side::Swarmr),
+                    "value": self.median(row, System::Swarmr),
+                    "range": self.range(row, System::Swarmr),
                     "unit": row.unit(),
                     "peer": peer.name(),
                     "peer_value": self.median(row, peer),
@@ -85,33 +85,37 @@ impl Report {
         }
         text.push_str("  what\n");
         for &row in &self.rows {
-            let own = self.cell(row, Side::Swarmr);
+            let own = self.cell(row, System::Swarmr);
             let _ = write!(text, "{:<16} {:>4} {own:>26}", row.name(), row.unit());
             for peer in self.peers() {
                 let ratio = self.ratio(row, peer);
                 let ratio = ratio.map_or("-".to_owned(), |ratio| format!("{} x", number(ratio)));
                 let _ = write!(text, " {:>26} {ratio:>9}", self.cell(row, peer));
             }
-            let _ = writeln!(text, "  {}", row.what());
+            let _ = writeln!(text, "  {}", row.description());
         }
         for (floor, values) in &self.floors {
-            let _ = writeln!(text, "floor: {} {} ms", floor.what(), cell(values));
+            let _ = writeln!(text, "floor: {} {} ms", floor.description(), cell(values));
         }
         text
     }
 
     /// Returns Docker Swarm, and Nomad if it was measured.
-    fn peers(&self) -> Vec<Side> {
-        let mut peers = vec![Side::Swarm];
-        if self.samples.keys().any(|(_, side)| *side == Side::Nomad) {
-            peers.push(Side::Nomad);
+    fn peers(&self) -> Vec<System> {
+        let mut peers = vec![System::Swarm];
+        if self
+            .samples
+            .keys()
+            .any(|(_, system)| *system == System::Nomad)
+        {
+            peers.push(System::Nomad);
         }
         peers
     }
 
     /// Returns the factor by which swarmr is better. It is below 1 if swarmr is worse.
-    fn ratio(&self, row: Row, peer: Side) -> Option<f64> {
-        let own = self.median(row, Side::Swarmr)?;
+    fn ratio(&self, row: Row, peer: System) -> Option<f64> {
+        let own = self.median(row, System::Swarmr)?;
         let peer = self.median(row, peer)?;
         let (better, worse) = if row.more_is_better() {
             (peer, own)
@@ -121,16 +125,16 @@ impl Report {
         (better > 0.0).then(|| worse / better)
     }
 
-    fn median(&self, row: Row, side: Side) -> Option<f64> {
-        median(self.samples.get(&(row, side))?)
+    fn median(&self, row: Row, system: System) -> Option<f64> {
+        median(self.samples.get(&(row, system))?)
     }
 
-    fn range(&self, row: Row, side: Side) -> Option<[f64; 2]> {
-        range(self.samples.get(&(row, side))?)
+    fn range(&self, row: Row, system: System) -> Option<[f64; 2]> {
+        range(self.samples.get(&(row, system))?)
     }
 
-    fn cell(&self, row: Row, side: Side) -> String {
-        cell(self.samples.get(&(row, side)).map_or(&[], Vec::as_slice))
+    fn cell(&self, row: Row, system: System) -> String {
+        cell(self.samples.get(&(row, system)).map_or(&[], Vec::as_slice))
     }
 }
 
@@ -177,19 +181,19 @@ mod tests {
     #[test]
     fn ratio_shows_the_improvement_in_either_direction() {
         let mut report = Report::new(&Row::ALL);
-        report.add(Row::Init, Side::Swarmr, 100.0);
-        report.add(Row::Init, Side::Swarm, 650.0);
-        report.add(Row::Writes64, Side::Swarmr, 20_000.0);
-        report.add(Row::Writes64, Side::Swarm, 200.0);
-        assert_eq!(report.ratio(Row::Init, Side::Swarm), Some(6.5));
-        assert_eq!(report.ratio(Row::Writes64, Side::Swarm), Some(100.0));
-        assert_eq!(report.ratio(Row::Join, Side::Swarm), None);
+        report.add(Row::Init, System::Swarmr, 100.0);
+        report.add(Row::Init, System::Swarm, 650.0);
+        report.add(Row::Writes64, System::Swarmr, 20_000.0);
+        report.add(Row::Writes64, System::Swarm, 200.0);
+        assert_eq!(report.ratio(Row::Init, System::Swarm), Some(6.5));
+        assert_eq!(report.ratio(Row::Writes64, System::Swarm), Some(100.0));
+        assert_eq!(report.ratio(Row::Join, System::Swarm), None);
     }
 
     #[test]
-    fn each_row_is_one_object_a_line_and_what_was_not_measured_is_null() {
+    fn json_has_one_object_per_row_and_null_for_unmeasured_values() {
         let mut report = Report::new(&Row::ALL);
-        report.add(Row::Init, Side::Swarm, 650.0);
+        report.add(Row::Init, System::Swarm, 650.0);
         let text = report.json();
         assert_eq!(text.lines().count(), Row::ALL.len());
         let first: serde_json::Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
@@ -201,10 +205,10 @@ mod tests {
     #[test]
     fn nomad_adds_lines_for_the_selected_rows_that_apply_to_it() {
         let mut report = Report::new(&[Row::Init, Row::TaskStart]);
-        report.add(Row::TaskStart, Side::Swarmr, 300.0);
-        report.add(Row::TaskStart, Side::Nomad, 700.0);
-        report.add(Row::TaskStart, Side::Nomad, 500.0);
-        report.add(Row::EngineStart, Side::Nomad, 250.0);
+        report.add(Row::TaskStart, System::Swarmr, 300.0);
+        report.add(Row::TaskStart, System::Nomad, 700.0);
+        report.add(Row::TaskStart, System::Nomad, 500.0);
+        report.add(Row::EngineStart, System::Nomad, 250.0);
         let parse = |line: &str| serde_json::from_str(line).unwrap();
         let lines: Vec<serde_json::Value> = report.json().lines().map(parse).collect();
         let names: Vec<_> = lines.iter().map(|line| &line["name"]).collect();

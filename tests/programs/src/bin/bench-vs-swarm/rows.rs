@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 
-use crate::cluster::Side;
+use crate::cluster::System;
 
 /// A measured quantity. Scripts depend on the names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,9 +79,9 @@ impl Row {
         }
     }
 
-    /// Returns whether the row is measured for `side`.
-    pub(crate) fn applies_to(self, side: Side) -> bool {
-        side != Side::Nomad
+    /// Returns whether the row is measured for `system`.
+    pub(crate) fn applies_to(self, system: System) -> bool {
+        system != System::Nomad
             || !matches!(
                 self,
                 Self::Init | Self::Join | Self::Writes1 | Self::Writes64
@@ -101,7 +101,7 @@ impl Row {
         matches!(self, Self::Writes1 | Self::Writes64)
     }
 
-    pub(crate) fn what(self) -> &'static str {
+    pub(crate) fn description(self) -> &'static str {
         match self {
             Self::Init => "first host becomes a cluster",
             Self::Join => "a manager joins",
@@ -136,7 +136,7 @@ impl Floor {
         }
     }
 
-    pub(crate) const fn what(self) -> &'static str {
+    pub(crate) const fn description(self) -> &'static str {
         match self {
             Self::DiskWrite => "1 KiB written and confirmed by the disk",
             Self::OneContainer => "one container on a user-defined bridge",

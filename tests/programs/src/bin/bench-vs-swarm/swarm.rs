@@ -7,14 +7,14 @@ use serde_json::json;
 use testhosts::http::Api;
 use testhosts::{Host, Hosts, IMAGE_WEB_1, Output, eventually};
 
-use crate::cluster::{Cluster, MANAGERS, REST, Side, WORKER, index_of};
+use crate::cluster::{Cluster, MANAGERS, REST, System, WORKER, index_of};
 
 /// Timeout of a query about the nodes.
-const QUERY: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The hosts of swarmr if `side` is [`Side::Swarmr`], and otherwise of Docker Swarm.
+/// The hosts of swarmr if `system` is [`Side::Swarmr`], and otherwise of Docker Swarm.
 pub(crate) struct Swarm<'a> {
-    pub(crate) side: Side,
+    pub(crate) system: System,
     pub(crate) hosts: &'a Hosts,
 }
 
@@ -39,7 +39,7 @@ impl Swarm<'_> {
             };
             let token = self.command(first, &["swarm", "join-token", "-q", role])?;
             let address = host.address().to_string();
-            let words = [
+            let args = [
                 "swarm",
                 "join",
                 "--token",
@@ -48,7 +48,7 @@ impl Swarm<'_> {
                 &address,
                 &to,
             ];
-            let time = timed(|| self.command(host, &words))?;
+            let time = timed(|| self.command(host, &args))?;
             if number != WORKER {
                 took.push(time);
             }
@@ -59,7 +59,7 @@ impl Swarm<'_> {
 
     /// Returns the API of the host with this index.
     pub(crate) fn api(&self, number: usize) -> Result<Api> {
-        if self.side == Side::Swarmr {
+        if self.system == System::Swarmr {
             self.hosts[number].swarmr_api()
         } else {
             self.hosts[number].engine()
@@ -71,7 +71,7 @@ impl Swarm<'_> {
         for host in self.hosts.iter().take(MANAGERS).filter(|it| !it.is_on()) {
             host.power_on()?;
             host.start_engine()?;
-            if self.side == Side::Swarmr {
+            if self.system == System::Swarmr {
                 host.start_daemon(&[])?;
             }
         }
@@ -82,16 +82,18 @@ impl Swarm<'_> {
     fn rest(&self) -> Result<()> {
         let nodes = self.hosts.iter().filter(|host| host.is_on()).count();
         eventually("the cluster is stable", REST, || {
-            self.api(0)?.within(QUERY).at_rest(nodes, MANAGERS)
+            self.api(0)?
+                .within(QUERY_TIMEOUT)
+                .ensure_stable(nodes, MANAGERS)
         })
     }
 
     /// Runs a command with Docker's syntax and returns its output.
-    fn command(&self, host: &Host, words: &[&str]) -> Result<String> {
-        let output = if self.side == Side::Swarmr {
-            host.swarmr(words)
+    fn command(&self, host: &Host, args: &[&str]) -> Result<String> {
+        let output = if self.system == System::Swarmr {
+            host.swarmr(args)
         } else {
-            host.docker(words)
+            host.docker(args)
         };
         output.and_then(Output::ok)
     }
@@ -103,12 +105,12 @@ impl Cluster for Swarm<'_> {
     }
 
     fn leader(&self) -> Result<usize> {
-        index_of(self.hosts, self.api(0)?.within(QUERY).leader()?)
+        index_of(self.hosts, self.api(0)?.within(QUERY_TIMEOUT).leader()?)
     }
 
     fn create_network(&self) -> Result<()> {
         let mut network = json!({"Name": "app", "Driver": "overlay", "CheckDuplicate": true});
-        if self.side == Side::Swarmr {
+        if self.system == System::Swarmr {
             // Use the same kind of network in both systems. Docker encrypts an overlay if the
             // option is present at all, whatever its value.
             network["Options"] = json!({"encrypted": "false"});

@@ -8,32 +8,32 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{Host, IMAGE_WEB_1, eventually};
 
-use crate::stage::{Stage, WAIT_LIMIT, list};
-use crate::steps::only_version;
+use crate::stage::{Testbed, WAIT_LIMIT, list};
+use crate::steps::wait_for_version;
 
-pub(crate) fn power_loss(stage: &mut Stage) -> Result<String> {
-    let first = &stage.hosts[0];
-    let leader = stage.leader(first)?.name();
-    let spread = stage.spread()?;
-    let lost = stage
+pub(crate) fn power_loss(testbed: &mut Testbed) -> Result<String> {
+    let first = &testbed.hosts[0];
+    let leader = testbed.leader(first)?.name();
+    let spread = testbed.spread()?;
+    let lost = testbed
         .hosts
         .iter()
         .zip(&spread)
         .find(|(host, (_, tasks))| host.name() != leader && *tasks > 0)
         .map(|(host, _)| host)
         .context("no host but the leader's has a task")?;
-    let by = stage
+    let by = testbed
         .hosts
         .iter()
         .find(|host| host.name() != lost.name())
         .context("another host")?;
-    stage.aim(|host| host.name() != lost.name())?;
-    stage.requests()?;
+    testbed.set_targets(|host| host.name() != lost.name())?;
+    testbed.requests()?;
 
     println!("  {} loses its power", lost.name());
     let begin = Instant::now();
     lost.power_off()?;
-    let mut apps = stage.apps();
+    let mut apps = testbed.apps();
     let replaced = eventually("the tasks are replaced", WAIT_LIMIT, || {
         let accepting = apps.accepting();
         ensure!(
@@ -44,44 +44,44 @@ pub(crate) fn power_loss(stage: &mut Stage) -> Result<String> {
     })?;
     let replaced = (replaced - begin).as_secs_f64();
     println!("  seen: after {replaced:.1} s 4 applications accept connections on the survivors");
-    stage.count(4)?;
-    let during = stage.requests()?;
-    stage.swarmr_ok(by, &["node", "ls"])?;
+    testbed.count(4)?;
+    let during = testbed.requests()?;
+    testbed.swarmr_ok(by, &["node", "ls"])?;
     thread::sleep(Duration::from_secs(2));
-    stage
-        .all_answered()
+    testbed
+        .ensure_no_failed_requests()
         .context("after the tasks were replaced")?;
 
     println!("  {} has power again", lost.name());
     lost.power_on()?;
     lost.start_engine()?;
     lost.start_daemon(&[])?;
-    stage.nodes_ready(by, 3)?;
-    stage.count(4)?;
-    stage.swarmr_ok(by, &["service", "scale", "web=8"])?;
-    stage.count(8)?;
+    testbed.nodes_ready(by, 3)?;
+    testbed.count(4)?;
+    testbed.swarmr_ok(by, &["service", "scale", "web=8"])?;
+    testbed.count(8)?;
     let used = lost.service_containers("web")?.len();
     ensure!(used > 0, "{} is not used again", lost.name());
-    stage.ask_everywhere(&[lost])?;
-    stage.aim(|_| true)?;
+    testbed.check_published_port(&[lost])?;
+    testbed.set_targets(|_| true)?;
     Ok(format!(
         "replaced after {replaced:.1} s, {} of {} requests failed meanwhile; back, clean, {used} of 8 tasks",
         during.failed, during.sent
     ))
 }
 
-pub(crate) fn leader_killed(stage: &mut Stage) -> Result<String> {
-    let leader = stage.leader(&stage.hosts[0])?;
-    let by = stage
+pub(crate) fn leader_killed(testbed: &mut Testbed) -> Result<String> {
+    let leader = testbed.leader(&testbed.hosts[0])?;
+    let by = testbed
         .hosts
         .iter()
         .find(|host| host.name() != leader.name())
         .context("another host")?;
-    stage.swarmr_ok(by, &["service", "scale", "web=8"])?;
+    testbed.swarmr_ok(by, &["service", "scale", "web=8"])?;
     // Send requests only to the other hosts. The dead daemon's rules are not under test.
-    stage.aim(|host| host.name() != leader.name())?;
-    stage.requests()?;
-    let words = [
+    testbed.set_targets(|host| host.name() != leader.name())?;
+    testbed.requests()?;
+    let args = [
         "service",
         "update",
         "-d",
@@ -90,13 +90,13 @@ pub(crate) fn leader_killed(stage: &mut Stage) -> Result<String> {
         "--update-parallelism",
         "1",
     ];
-    stage.swarmr_ok(by, &[&words[..], &["--update-delay", "2s", "web"]].concat())?;
+    testbed.swarmr_ok(by, &[&args[..], &["--update-delay", "2s", "web"]].concat())?;
     let done = eventually("the update has begun", WAIT_LIMIT, || {
-        let done = running_with(stage, by, IMAGE_WEB_1)?;
+        let done = running_with(testbed, by, IMAGE_WEB_1)?;
         ensure!(done >= 1, "no task is updated yet");
         Ok(done)
     })?;
-    let started = stage.look(by, "/services/web")?["UpdateStatus"]["StartedAt"].clone();
+    let started = testbed.api_get(by, "/services/web")?["UpdateStatus"]["StartedAt"].clone();
 
     println!(
         "  kill -9 of the leader's daemon on {}, with {done} of 8 tasks updated",
@@ -111,7 +111,7 @@ pub(crate) fn leader_killed(stage: &mut Stage) -> Result<String> {
         by.name()
     );
     eventually("another leads", WAIT_LIMIT, || {
-        let new = stage.leader(by)?.name();
+        let new = testbed.leader(by)?.name();
         ensure!(new != leader.name(), "{new} still leads");
         Ok(())
     })?;
@@ -119,7 +119,7 @@ pub(crate) fn leader_killed(stage: &mut Stage) -> Result<String> {
     // The dead daemon's tasks can only be updated once it is back.
     leader.start_daemon(&[])?;
     eventually("the update is completed", WAIT_LIMIT, || {
-        let service = stage.look(by, "/services/web")?;
+        let service = testbed.api_get(by, "/services/web")?;
         let status = &service["UpdateStatus"];
         ensure!(status["State"] == "completed", "the update is {status}");
         ensure!(
@@ -128,24 +128,24 @@ pub(crate) fn leader_killed(stage: &mut Stage) -> Result<String> {
         );
         Ok(())
     })?;
-    stage.nodes_ready(by, 3)?;
-    stage.swarmr_ok(by, &["node", "ls"])?;
-    stage.count(8)?;
-    let answered = stage.all_answered()?;
-    stage.aim(|_| true)?;
-    only_version(stage, "1")?;
+    testbed.nodes_ready(by, 3)?;
+    testbed.swarmr_ok(by, &["node", "ls"])?;
+    testbed.count(8)?;
+    let answered = testbed.ensure_no_failed_requests()?;
+    testbed.set_targets(|_| true)?;
+    wait_for_version(testbed, "1")?;
     Ok(format!(
         "next write after {wait_ms:.0} ms, update continued and completed, {answered}"
     ))
 }
 
-pub(crate) fn all_killed(stage: &mut Stage) -> Result<String> {
-    let first = &stage.hosts[0];
-    stage.nodes_ready(first, 3)?;
-    let containers = stage.container_ids()?;
+pub(crate) fn all_killed(testbed: &mut Testbed) -> Result<String> {
+    let first = &testbed.hosts[0];
+    testbed.nodes_ready(first, 3)?;
+    let containers = testbed.container_ids()?;
     let identity = |by: &Host| -> Result<(Value, Vec<Value>)> {
-        let cluster = stage.look(by, "/swarm")?["ID"].clone();
-        let services = stage.look(by, "/services")?;
+        let cluster = testbed.api_get(by, "/swarm")?["ID"].clone();
+        let services = testbed.api_get(by, "/services")?;
         let mut services: Vec<_> = list(&services)
             .iter()
             .map(|each| each["ID"].clone())
@@ -154,35 +154,37 @@ pub(crate) fn all_killed(stage: &mut Stage) -> Result<String> {
         Ok((cluster, services))
     };
     let before = identity(first)?;
-    stage.requests()?;
+    testbed.requests()?;
 
     println!("  kill -9 of all daemons");
-    stage.hosts.each(Host::kill_daemon)?;
+    testbed.hosts.each(Host::kill_daemon)?;
     thread::sleep(Duration::from_secs(3));
-    let alone = stage.all_answered().context("while no daemon ran")?;
-    stage.hosts.each(|host| host.start_daemon(&[]))?;
-    same_again(stage, &containers)?;
+    let alone = testbed
+        .ensure_no_failed_requests()
+        .context("while no daemon ran")?;
+    testbed.hosts.each(|host| host.start_daemon(&[]))?;
+    ensure_same_containers(testbed, &containers)?;
     ensure!(
         identity(first)? == before,
         "another cluster, or other services"
     );
-    let restarted = stage
-        .all_answered()
+    let restarted = testbed
+        .ensure_no_failed_requests()
         .context("while the daemons came back")?;
 
     println!("  kill -9 of all engines");
-    stage.hosts.each(Host::kill_engine)?;
+    testbed.hosts.each(Host::kill_engine)?;
     thread::sleep(Duration::from_secs(3));
-    stage.hosts.each(Host::start_engine)?;
-    same_again(stage, &containers)?;
+    testbed.hosts.each(Host::start_engine)?;
+    ensure_same_containers(testbed, &containers)?;
     ensure!(
         identity(first)? == before,
         "another cluster, or other services"
     );
-    let engines = stage
-        .all_answered()
+    let engines = testbed
+        .ensure_no_failed_requests()
         .context("while the engines came back")?;
-    stage.swarmr_ok(first, &["service", "ps", "web"])?;
+    testbed.swarmr_ok(first, &["service", "ps", "web"])?;
     Ok(format!(
         "the same {} containers after both; without daemons {alone}, restart {restarted}, engines {engines}",
         containers.len()
@@ -191,13 +193,13 @@ pub(crate) fn all_killed(stage: &mut Stage) -> Result<String> {
 
 /// Waits until the cluster is healthy and accepts writes, then checks for a few seconds that it has
 /// exactly these containers.
-fn same_again(stage: &Stage, containers: &BTreeSet<String>) -> Result<()> {
-    for host in stage.hosts.iter() {
-        stage.nodes_ready(host, 3)?;
+fn ensure_same_containers(testbed: &Testbed, containers: &BTreeSet<String>) -> Result<()> {
+    for host in testbed.hosts.iter() {
+        testbed.nodes_ready(host, 3)?;
     }
-    first_write(&stage.hosts[0])?;
+    first_write(&testbed.hosts[0])?;
     for _ in 0..3 {
-        let now = stage.container_ids()?;
+        let now = testbed.container_ids()?;
         let lost = containers.difference(&now).count();
         let new = now.difference(containers).count();
         ensure!(lost == 0 && new == 0, "{lost} containers lost, {new} new");
@@ -211,8 +213,8 @@ fn same_again(stage: &Stage, containers: &BTreeSet<String>) -> Result<()> {
 }
 
 /// Counts the running tasks of `web` with this image.
-fn running_with(stage: &Stage, by: &Host, image: &str) -> Result<usize> {
-    let tasks = stage.look(by, "/tasks?filters=%7B%22service%22%3A%5B%22web%22%5D%7D")?;
+fn running_with(testbed: &Testbed, by: &Host, image: &str) -> Result<usize> {
+    let tasks = testbed.api_get(by, "/tasks?filters=%7B%22service%22%3A%5B%22web%22%5D%7D")?;
     Ok(list(&tasks)
         .iter()
         .filter(|task| task["Status"]["State"] == "running" && task["DesiredState"] == "running")

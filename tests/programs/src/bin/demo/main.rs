@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use testhosts::play;
 
-use stage::Stage;
+use stage::Testbed;
 use steps::STEPS;
 
 fn main() -> ExitCode {
@@ -34,10 +34,10 @@ fn run() -> Result<bool> {
         testhosts::sweep()?;
         return Ok(true);
     };
-    let mut stage = Stage::new(swarmr)?;
-    Ok(play(&mut stage, &STEPS, |stage| {
-        println!("{}", stage.hosts.logs());
-        if let Err(error) = stage.repair() {
+    let mut testbed = Testbed::new(swarmr)?;
+    Ok(play(&mut testbed, &STEPS, |testbed| {
+        println!("{}", testbed.hosts.logs());
+        if let Err(error) = testbed.repair() {
             println!("  not repaired: {error:#}");
         }
     }))
@@ -45,8 +45,8 @@ fn run() -> Result<bool> {
 
 /// Returns the `swarmr` program to run, or `None` if only leftovers are to be removed.
 fn program() -> Result<Option<PathBuf>> {
-    let mut words = std::env::args().skip(1);
-    match (words.next().as_deref(), words.next()) {
+    let mut args = std::env::args().skip(1);
+    match (args.next().as_deref(), args.next()) {
         (Some("--swarmr"), Some(path)) => Ok(Some(path.into())),
         (Some("--sweep"), None) => Ok(None),
         _ => bail!("usage: demo --swarmr PATH | demo --sweep"),

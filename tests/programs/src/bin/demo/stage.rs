@@ -12,18 +12,18 @@ use testhosts::{Apps, Host, Hosts, Output, Probe, Setup, Window, eventually};
 /// The port that the service publishes.
 pub(crate) const PUBLISHED: u16 = 8080;
 /// The port of the application in its container.
-pub(crate) const INNER: u16 = 80;
+pub(crate) const CONTAINER_PORT: u16 = 80;
 /// Rate of the request stream, per second.
 const RATE: u32 = 50;
 /// Timeout for any condition that is waited for.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(90);
 
-pub(crate) struct Stage {
+pub(crate) struct Testbed {
     pub(crate) hosts: Hosts,
     probe: Option<Probe>,
 }
 
-impl Stage {
+impl Testbed {
     pub(crate) fn new(swarmr: PathBuf) -> Result<Self> {
         println!("Creating three hosts, each with a Docker engine of its own …");
         let begin = Instant::now();
@@ -45,10 +45,10 @@ impl Stage {
     }
 
     /// Runs swarmr on a host, prints its output, and returns its result.
-    pub(crate) fn swarmr(&self, host: &Host, words: &[&str]) -> Result<Output> {
-        let shown: Vec<_> = words.iter().map(|word| shorten(word)).collect();
+    pub(crate) fn swarmr(&self, host: &Host, args: &[&str]) -> Result<Output> {
+        let shown: Vec<_> = args.iter().map(|word| shorten(word)).collect();
         let begin = Instant::now();
-        let output = host.swarmr(words)?;
+        let output = host.swarmr(args)?;
         println!("{}$ swarmr {}", host.name(), shown.join(" "));
         let text: Vec<_> = output.stdout.lines().chain(output.stderr.lines()).collect();
         for (number, line) in text.iter().enumerate() {
@@ -66,18 +66,18 @@ impl Stage {
     }
 
     /// Like `swarmr`, but fails unless the command succeeds.
-    pub(crate) fn swarmr_ok(&self, host: &Host, words: &[&str]) -> Result<String> {
-        self.swarmr(host, words)?.ok()
+    pub(crate) fn swarmr_ok(&self, host: &Host, args: &[&str]) -> Result<String> {
+        self.swarmr(host, args)?.ok()
     }
 
     /// Sends a GET request to one host's API.
-    pub(crate) fn look(&self, host: &Host, path: &str) -> Result<Value> {
+    pub(crate) fn api_get(&self, host: &Host, path: &str) -> Result<Value> {
         host.swarmr_api()?.within(Duration::from_secs(5)).get(path)
     }
 
     /// Returns the leader's host, as `by` sees it.
     pub(crate) fn leader(&self, by: &Host) -> Result<&Host> {
-        let nodes = self.look(by, "/nodes")?;
+        let nodes = self.api_get(by, "/nodes")?;
         let leader = list(&nodes)
             .iter()
             .find(|node| node["ManagerStatus"]["Leader"] == true);
@@ -94,7 +94,7 @@ impl Stage {
     /// Waits until `count` nodes are ready, as `by` sees it.
     pub(crate) fn nodes_ready(&self, by: &Host, count: usize) -> Result<()> {
         eventually("nodes are ready", WAIT_LIMIT, || {
-            let nodes = self.look(by, "/nodes")?;
+            let nodes = self.api_get(by, "/nodes")?;
             let ready = list(&nodes)
                 .iter()
                 .filter(|node| node["Status"]["State"] == "ready")
@@ -146,7 +146,7 @@ impl Stage {
 
     /// Requests the published port of each of `hosts`, from the client and on the host itself as
     /// `localhost`, until each responds correctly.
-    pub(crate) fn ask_everywhere(&self, hosts: &[&Host]) -> Result<()> {
+    pub(crate) fn check_published_port(&self, hosts: &[&Host]) -> Result<()> {
         let client = self.hosts.client();
         for host in hosts {
             let outside = SocketAddr::from((host.address(), PUBLISHED));
@@ -182,9 +182,9 @@ impl Stage {
         Ok(())
     }
 
-    /// Directs the stream to the hosts that `wanted` selects.
-    pub(crate) fn aim(&self, wanted: impl Fn(&Host) -> bool) -> Result<()> {
-        self.probe()?.aim(self.ports(wanted));
+    /// Directs the stream to the hosts that `is_selected` selects.
+    pub(crate) fn set_targets(&self, is_selected: impl Fn(&Host) -> bool) -> Result<()> {
+        self.probe()?.set_targets(self.ports(is_selected));
         Ok(())
     }
 
@@ -196,7 +196,7 @@ impl Stage {
     }
 
     /// Like `requests`, but fails if any request failed.
-    pub(crate) fn all_answered(&self) -> Result<String> {
+    pub(crate) fn ensure_no_failed_requests(&self) -> Result<String> {
         let window = self.requests()?;
         ensure!(window.sent > 0, "no requests were sent");
         ensure!(
@@ -210,7 +210,10 @@ impl Stage {
 
     /// Returns an observer of the applications on all hosts that are on.
     pub(crate) fn apps(&self) -> Apps<'_> {
-        Apps::new(self.hosts.iter().filter(|host| host.is_on()), INNER)
+        Apps::new(
+            self.hosts.iter().filter(|host| host.is_on()),
+            CONTAINER_PORT,
+        )
     }
 
     /// Powers on and starts whatever is not running after a failed step, so that the next steps can
@@ -228,7 +231,7 @@ impl Stage {
             }
         }
         if self.probe.is_some() {
-            self.aim(|_| true)?;
+            self.set_targets(|_| true)?;
             self.requests()?;
         }
         Ok(())
@@ -240,8 +243,8 @@ impl Stage {
             .context("no requests are being sent: step 2 failed")
     }
 
-    fn ports(&self, wanted: impl Fn(&Host) -> bool) -> Vec<SocketAddr> {
-        let hosts = self.hosts.iter().filter(|host| wanted(host));
+    fn ports(&self, is_selected: impl Fn(&Host) -> bool) -> Vec<SocketAddr> {
+        let hosts = self.hosts.iter().filter(|host| is_selected(host));
         hosts
             .map(|host| SocketAddr::from((host.address(), PUBLISHED)))
             .collect()

@@ -10,60 +10,60 @@ use serde_json::Value;
 use testhosts::{IMAGE_BROKEN, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, Step, eventually};
 
 use crate::losses::{all_killed, leader_killed, power_loss};
-use crate::stage::{Stage, WAIT_LIMIT, list};
+use crate::stage::{Testbed, WAIT_LIMIT, list};
 
-pub(crate) const STEPS: [Step<Stage>; 8] = [
+pub(crate) const STEPS: [Step<Testbed>; 8] = [
     Step {
         title: "A cluster of three",
-        needed: true,
+        required: true,
         play: cluster,
     },
     Step {
         title: "A service on three engines",
-        needed: true,
+        required: true,
         play: service,
     },
     Step {
         title: "Scaled up and down",
-        needed: false,
+        required: false,
         play: scale,
     },
     Step {
         title: "A rolling update",
-        needed: false,
+        required: false,
         play: update,
     },
     Step {
         title: "A broken update rolls back by itself",
-        needed: false,
+        required: false,
         play: broken_update,
     },
     Step {
         title: "A host loses its power and comes back",
-        needed: false,
+        required: false,
         play: power_loss,
     },
     Step {
         title: "The leader is killed during an update",
-        needed: false,
+        required: false,
         play: leader_killed,
     },
     Step {
         title: "All daemons killed, then all engines",
-        needed: false,
+        required: false,
         play: all_killed,
     },
 ];
 
-fn cluster(stage: &mut Stage) -> Result<String> {
-    let first = &stage.hosts[0];
+fn cluster(testbed: &mut Testbed) -> Result<String> {
+    let first = &testbed.hosts[0];
     let address = first.address().to_string();
-    stage.swarmr_ok(first, &["init", "--advertise-addr", &address])?;
-    let token = stage.swarmr_ok(first, &["join-token", "-q", "manager"])?;
+    testbed.swarmr_ok(first, &["init", "--advertise-addr", &address])?;
+    let token = testbed.swarmr_ok(first, &["join-token", "-q", "manager"])?;
     let manager = format!("{address}:2377");
-    for host in stage.hosts.iter().skip(1) {
+    for host in testbed.hosts.iter().skip(1) {
         let own = host.address().to_string();
-        stage.swarmr_ok(
+        testbed.swarmr_ok(
             host,
             &[
                 "join",
@@ -75,11 +75,11 @@ fn cluster(stage: &mut Stage) -> Result<String> {
             ],
         )?;
     }
-    for host in stage.hosts.iter() {
-        stage.nodes_ready(host, 3)?;
+    for host in testbed.hosts.iter() {
+        testbed.nodes_ready(host, 3)?;
     }
-    stage.swarmr_ok(first, &["node", "ls"])?;
-    let nodes = stage.look(first, "/nodes")?;
+    testbed.swarmr_ok(first, &["node", "ls"])?;
+    let nodes = testbed.api_get(first, "/nodes")?;
     let managers = list(&nodes)
         .iter()
         .filter(|node| node["ManagerStatus"]["Reachability"] == "reachable")
@@ -87,13 +87,13 @@ fn cluster(stage: &mut Stage) -> Result<String> {
     ensure!(managers == 3, "{managers} managers are reachable, not 3");
     Ok(format!(
         "3 nodes ready, 3 managers, {} leads",
-        stage.leader(first)?.name()
+        testbed.leader(first)?.name()
     ))
 }
 
-fn service(stage: &mut Stage) -> Result<String> {
-    let first = &stage.hosts[0];
-    stage.swarmr_ok(first, &["network", "create", "-d", "overlay", "app"])?;
+fn service(testbed: &mut Testbed) -> Result<String> {
+    let first = &testbed.hosts[0];
+    testbed.swarmr_ok(first, &["network", "create", "-d", "overlay", "app"])?;
     let create = [
         "service",
         "create",
@@ -104,7 +104,7 @@ fn service(stage: &mut Stage) -> Result<String> {
         "--network",
         "app",
     ];
-    stage.swarmr_ok(
+    testbed.swarmr_ok(
         first,
         &[&create[..], &["-p", "8080:80", IMAGE_WEB_1]].concat(),
     )?;
@@ -117,26 +117,26 @@ fn service(stage: &mut Stage) -> Result<String> {
         "app",
         IMAGE_TOOLS,
     ];
-    stage.swarmr_ok(first, &create)?;
-    let counted = stage.count(6)?;
-    let idle = stage
+    testbed.swarmr_ok(first, &create)?;
+    let counted = testbed.count(6)?;
+    let idle = testbed
         .spread()?
         .into_iter()
         .filter(|(_, each)| *each == 0)
         .count();
     ensure!(idle == 0, "{idle} engines run no container of the service");
-    let servers = by_name_and_vip(stage)?;
-    stage.ask_everywhere(&stage.hosts.iter().collect::<Vec<_>>())?;
-    stage.swarmr_ok(first, &["service", "ls"])?;
-    stage.swarmr_ok(first, &["service", "ps", "web"])?;
-    stage.swarmr_ok(first, &["service", "inspect", "--pretty", "web"])?;
+    let servers = by_name_and_vip(testbed)?;
+    testbed.check_published_port(&testbed.hosts.iter().collect::<Vec<_>>())?;
+    testbed.swarmr_ok(first, &["service", "ls"])?;
+    testbed.swarmr_ok(first, &["service", "ps", "web"])?;
+    testbed.swarmr_ok(first, &["service", "inspect", "--pretty", "web"])?;
     let inspected = first.swarmr(&["service", "inspect", "web"])?.ok()?;
     let inspected: Value = serde_json::from_str(&inspected).context("service inspect")?;
     ensure!(
         inspected[0]["Spec"]["Name"] == "web",
         "service inspect shows no web"
     );
-    stage.start_requests()?;
+    testbed.start_requests()?;
     Ok(format!(
         "{counted}, {servers} servers behind the name; port on 3 hosts and localhost, client's \
          address seen"
@@ -145,13 +145,13 @@ fn service(stage: &mut Stage) -> Result<String> {
 
 /// Calls the service from another service's container, by name and by VIP, and returns how many
 /// servers responded.
-fn by_name_and_vip(stage: &Stage) -> Result<usize> {
+fn by_name_and_vip(testbed: &Testbed) -> Result<usize> {
     let mut tools = None;
-    for host in stage.hosts.iter() {
+    for host in testbed.hosts.iter() {
         tools = tools.or(host.service_containers("tools")?.pop().map(|id| (host, id)));
     }
     let (host, id) = tools.context("no engine runs the service tools")?;
-    let inside = |words: &[&str]| host.docker(&[&["exec", &id], words].concat())?.ok();
+    let inside = |args: &[&str]| host.docker(&[&["exec", &id], args].concat())?.ok();
     let resolved = eventually("the name resolves", WAIT_LIMIT, || {
         inside(&["getent", "hosts", "web"])
     })?;
@@ -161,7 +161,7 @@ fn by_name_and_vip(stage: &Stage) -> Result<usize> {
         .next()
         .unwrap_or_default()
         .to_owned();
-    let service = stage.look(host, "/services/web")?;
+    let service = testbed.api_get(host, "/services/web")?;
     let vips = list(&service["Endpoint"]["VirtualIPs"]);
     let is_vip = vips.iter().any(|vip| {
         vip["Addr"]
@@ -204,18 +204,21 @@ fn by_name_and_vip(stage: &Stage) -> Result<usize> {
     Ok(servers.len())
 }
 
-fn scale(stage: &mut Stage) -> Result<String> {
-    let first = &stage.hosts[0];
-    stage.swarmr_ok(first, &["service", "scale", "web=12"])?;
-    stage.count(12)?;
-    stage.swarmr_ok(first, &["service", "scale", "web=4"])?;
-    let counted = stage.count(4)?;
-    Ok(format!("12, then {counted}; {}", stage.all_answered()?))
+fn scale(testbed: &mut Testbed) -> Result<String> {
+    let first = &testbed.hosts[0];
+    testbed.swarmr_ok(first, &["service", "scale", "web=12"])?;
+    testbed.count(12)?;
+    testbed.swarmr_ok(first, &["service", "scale", "web=4"])?;
+    let counted = testbed.count(4)?;
+    Ok(format!(
+        "12, then {counted}; {}",
+        testbed.ensure_no_failed_requests()?
+    ))
 }
 
-fn update(stage: &mut Stage) -> Result<String> {
-    let stage = &*stage;
-    let words = [
+fn update(testbed: &mut Testbed) -> Result<String> {
+    let testbed = &*testbed;
+    let args = [
         "service",
         "update",
         "--image",
@@ -223,25 +226,27 @@ fn update(stage: &mut Stage) -> Result<String> {
         "--update-parallelism",
         "2",
     ];
-    let words = [&words[..], &["--update-delay", "1s", "web"]].concat();
-    let fewest = serving_during(stage, || stage.swarmr_ok(&stage.hosts[0], &words).map(drop))?;
+    let args = [&args[..], &["--update-delay", "1s", "web"]].concat();
+    let fewest = min_serving_during(testbed, || {
+        testbed.swarmr_ok(&testbed.hosts[0], &args).map(drop)
+    })?;
     println!("  seen: never fewer than {fewest} of 4 applications accepting connections");
     ensure!(
         fewest >= 2,
         "only {fewest} applications accepted connections at one time"
     );
-    stage.count(4)?;
-    only_version(stage, "2")?;
+    testbed.count(4)?;
+    wait_for_version(testbed, "2")?;
     Ok(format!(
         "exit 0, at least {fewest} of 4 serving, {}",
-        stage.all_answered()?
+        testbed.ensure_no_failed_requests()?
     ))
 }
 
-fn broken_update(stage: &mut Stage) -> Result<String> {
-    let stage = &*stage;
-    let first = &stage.hosts[0];
-    let words = [
+fn broken_update(testbed: &mut Testbed) -> Result<String> {
+    let testbed = &*testbed;
+    let first = &testbed.hosts[0];
+    let args = [
         "service",
         "update",
         "--image",
@@ -251,8 +256,8 @@ fn broken_update(stage: &mut Stage) -> Result<String> {
     ];
     let mut code = None;
     let begin = Instant::now();
-    let fewest = serving_during(stage, || {
-        code = stage.swarmr(first, &[&words[..], &["web"]].concat())?.code;
+    let fewest = min_serving_during(testbed, || {
+        code = testbed.swarmr(first, &[&args[..], &["web"]].concat())?.code;
         Ok(())
     })?;
     let took = begin.elapsed().as_secs_f64();
@@ -261,7 +266,7 @@ fn broken_update(stage: &mut Stage) -> Result<String> {
         code != 0,
         "the command ended with 0 although the update failed"
     );
-    let service = stage.look(first, "/services/web")?;
+    let service = testbed.api_get(first, "/services/web")?;
     let state = service["UpdateStatus"]["State"]
         .as_str()
         .unwrap_or_default();
@@ -274,20 +279,20 @@ fn broken_update(stage: &mut Stage) -> Result<String> {
         image.contains(IMAGE_WEB_2),
         "the service's image is {image}, not {IMAGE_WEB_2}"
     );
-    stage.count(4)?;
-    only_version(stage, "2")?;
-    let answered = stage.all_answered()?;
+    testbed.count(4)?;
+    wait_for_version(testbed, "2")?;
+    let answered = testbed.ensure_no_failed_requests()?;
     Ok(format!(
         "exit {code} after {took:.1} s, rolled back, at least {fewest} serving, {answered}"
     ))
 }
 
 /// Returns the minimum number of applications that accepted connections at any time during `work`.
-fn serving_during(stage: &Stage, work: impl FnOnce() -> Result<()>) -> Result<usize> {
+fn min_serving_during(testbed: &Testbed, work: impl FnOnce() -> Result<()>) -> Result<usize> {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
         let watch = scope.spawn(|| {
-            let mut apps = stage.apps();
+            let mut apps = testbed.apps();
             let mut fewest = apps.accepting();
             while !done.load(Ordering::Relaxed) {
                 fewest = fewest.min(apps.accepting());
@@ -303,9 +308,9 @@ fn serving_during(stage: &Stage, work: impl FnOnce() -> Result<()>) -> Result<us
 }
 
 /// Waits until 20 consecutive responses all have this version.
-pub(crate) fn only_version(stage: &Stage, version: &str) -> Result<()> {
-    let client = stage.hosts.client();
-    let to = (stage.hosts[0].address(), crate::stage::PUBLISHED);
+pub(crate) fn wait_for_version(testbed: &Testbed, version: &str) -> Result<()> {
+    let client = testbed.hosts.client();
+    let to = (testbed.hosts[0].address(), crate::stage::PUBLISHED);
     eventually("only one version answers", WAIT_LIMIT, || {
         for _ in 0..20 {
             let reply = client.get(to, "/", Duration::from_secs(2))?;

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use testhosts::play;
 
-use stage::Stage;
+use stage::Testbed;
 use steps::STEPS;
 
 const USAGE: &str = "usage: vm-scenarios --former PACKAGE --package PACKAGE";
@@ -32,11 +32,11 @@ fn main() -> ExitCode {
 
 /// Runs the scenarios and returns whether every step passed.
 fn run() -> Result<bool> {
-    let words: Vec<_> = std::env::args().skip(1).collect();
-    let words: Vec<_> = words.iter().map(String::as_str).collect();
-    let ["--former", previous, "--package", package] = words[..] else {
+    let args: Vec<_> = std::env::args().skip(1).collect();
+    let args: Vec<_> = args.iter().map(String::as_str).collect();
+    let ["--former", previous, "--package", package] = args[..] else {
         bail!(USAGE);
     };
-    let mut stage = Stage::new(Path::new(previous), PathBuf::from(package))?;
-    Ok(play(&mut stage, &STEPS, Stage::repair))
+    let mut testbed = Testbed::new(Path::new(previous), PathBuf::from(package))?;
+    Ok(play(&mut testbed, &STEPS, Testbed::repair))
 }

@@ -13,30 +13,33 @@ const DEADLINE: Duration = Duration::from_secs(20);
 
 /// A watcher that polls until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Slots {
+pub(crate) struct SlotWatcher {
     shared: Arc<Shared>,
     watcher: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug, Default)]
 struct Shared {
-    doubled: Mutex<Vec<String>>,
+    duplicates: Mutex<Vec<String>>,
     stop: AtomicBool,
 }
 
-impl Slots {
+impl SlotWatcher {
     pub(crate) fn watch(engines: Vec<Api>, service: &str) -> Self {
         let shared = Arc::new(Shared::default());
-        let looks = Arc::clone(&shared);
+        let watcher_state = Arc::clone(&shared);
         let label = format!("com.docker.swarm.service.name={service}");
         let watcher = thread::spawn(move || {
-            while !looks.stop.load(Ordering::Relaxed) {
+            while !watcher_state.stop.load(Ordering::Relaxed) {
                 // Engines are queried in sequence, so a task that moves meanwhile may be seen
                 // twice. A real duplicate is still there at the next poll.
-                let previous = doubled(&engines, &label);
+                let previous = duplicates(&engines, &label);
                 if !previous.is_empty() {
-                    let now = doubled(&engines, &label);
-                    let mut found = looks.doubled.lock().unwrap_or_else(PoisonError::into_inner);
+                    let now = duplicates(&engines, &label);
+                    let mut found = watcher_state
+                        .duplicates
+                        .lock()
+                        .unwrap_or_else(PoisonError::into_inner);
                     found.extend(now.into_iter().filter(|slot| previous.contains(slot)));
                 }
                 thread::sleep(PAUSE);
@@ -49,13 +52,13 @@ impl Slots {
     }
 
     /// Returns the duplicates seen since the last call, with the names of their containers.
-    pub(crate) fn doubled(&self) -> Vec<String> {
-        let found = self.shared.doubled.lock();
+    pub(crate) fn duplicates(&self) -> Vec<String> {
+        let found = self.shared.duplicates.lock();
         std::mem::take(&mut *found.unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl Drop for Slots {
+impl Drop for SlotWatcher {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::Relaxed);
         if let Some(watcher) = self.watcher.take() {
@@ -65,7 +68,7 @@ impl Drop for Slots {
 }
 
 /// Returns one line for each slot that has several containers.
-fn doubled(engines: &[Api], label: &str) -> Vec<String> {
+fn duplicates(engines: &[Api], label: &str) -> Vec<String> {
     let mut slots: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for engine in engines {
         // An engine that does not respond has no power or is still starting.

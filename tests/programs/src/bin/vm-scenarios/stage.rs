@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use testhosts::http::Api;
-use testhosts::{Ledger, Machine, Machines, Probe, Window, patiently};
+use testhosts::{Ledger, Machine, Machines, Probe, Window, eventually_on_vm};
 
-use crate::slots::Slots;
+use crate::slots::SlotWatcher;
 
 /// The watched service, from the stack in `tests/machines/shop.yml`.
 pub(crate) const SERVICE: &str = "shop_web";
@@ -19,9 +19,9 @@ const MACHINES: usize = 3;
 /// Requests per second, low enough for emulated machines.
 const RATE: u32 = 10;
 /// Response timeout, which allows for a busy emulated machine.
-const ANSWER: Duration = Duration::from_secs(40);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 
-pub(crate) struct Stage {
+pub(crate) struct Testbed {
     // Declared first, so that the watchers are dropped before the machines.
     watch: Option<Watch>,
     /// The build that the machines are upgraded to.
@@ -33,12 +33,12 @@ pub(crate) struct Stage {
 struct Watch {
     probe: Probe,
     ledger: Ledger,
-    slots: Slots,
+    slots: SlotWatcher,
     /// Requests that were answered in this step.
     answered: Cell<usize>,
 }
 
-impl Stage {
+impl Testbed {
     /// Creates a cluster that runs the build `former`.
     pub(crate) fn new(previous: &Path, package: PathBuf) -> Result<Self> {
         let begin = Instant::now();
@@ -54,13 +54,13 @@ impl Stage {
     /// Starts watching the service.
     pub(crate) fn watch(&mut self) -> Result<()> {
         for machine in self.machines.iter() {
-            self.serves(machine)?;
+            self.wait_serving(machine)?;
         }
         let client = self.machines.client();
         self.watch = Some(Watch {
-            probe: Probe::start_within(client, self.ports(None), RATE, ANSWER)?,
+            probe: Probe::start_within(client, self.ports(None), RATE, RESPONSE_TIMEOUT)?,
             ledger: Ledger::start(self.managers(), "written"),
-            slots: Slots::watch(self.machines.iter().map(Machine::engine).collect(), SERVICE),
+            slots: SlotWatcher::watch(self.machines.iter().map(Machine::engine).collect(), SERVICE),
             answered: Cell::new(0),
         });
         println!("  from now on {RATE} requests a second, writes, and checks of all containers");
@@ -68,11 +68,11 @@ impl Stage {
     }
 
     /// Runs swarmr on a machine and returns its output.
-    pub(crate) fn swarmr(&self, machine: &Machine, words: &str) -> Result<String> {
+    pub(crate) fn swarmr(&self, machine: &Machine, args: &str) -> Result<String> {
         let begin = Instant::now();
-        let output = machine.run(&format!("swarmr {words}"))?;
+        let output = machine.run(&format!("swarmr {args}"))?;
         let seconds = begin.elapsed().as_secs();
-        println!("{}$ swarmr {words}   [{seconds} s]", machine.name());
+        println!("{}$ swarmr {args}   [{seconds} s]", machine.name());
         output.ok()
     }
 
@@ -87,7 +87,7 @@ impl Stage {
 
     /// Returns the leader's machine.
     pub(crate) fn leader(&self) -> Result<&Machine> {
-        let address = patiently("a leader is elected", || {
+        let address = eventually_on_vm("a leader is elected", || {
             let mut answers = self.managers().into_iter().map(|manager| manager.leader());
             let found = answers.find_map(Result::ok);
             found.context("no manager reports a leader")
@@ -103,10 +103,10 @@ impl Stage {
     }
 
     /// Waits until every manager reports all nodes ready and all managers reachable.
-    pub(crate) fn rest(&self) -> Result<()> {
+    pub(crate) fn wait_stable(&self) -> Result<()> {
         for manager in self.managers() {
-            patiently("all members are available", || {
-                manager.at_rest(MACHINES, MACHINES)
+            eventually_on_vm("all members are available", || {
+                manager.ensure_stable(MACHINES, MACHINES)
             })?;
         }
         Ok(())
@@ -114,7 +114,7 @@ impl Stage {
 
     /// Waits until each machine runs a task of the service.
     pub(crate) fn spread(&self) -> Result<()> {
-        patiently("each machine has a task", || {
+        eventually_on_vm("each machine has a task", || {
             let each = self.containers();
             if each.iter().sum::<usize>() == REPLICAS && each.contains(&0) {
                 let by = self.leader()?;
@@ -126,8 +126,8 @@ impl Stage {
     }
 
     /// Waits until the engines run as many containers of the service as it has replicas.
-    pub(crate) fn complete(&self) -> Result<()> {
-        patiently("all replicas run", || {
+    pub(crate) fn wait_all_replicas(&self) -> Result<()> {
+        eventually_on_vm("all replicas run", || {
             let each = self.containers();
             let all: usize = each.iter().sum();
             ensure!(all == REPLICAS, "{all} of {REPLICAS} containers: {each:?}");
@@ -136,11 +136,11 @@ impl Stage {
     }
 
     /// Waits until a machine answers on the published port.
-    pub(crate) fn serves(&self, machine: &Machine) -> Result<()> {
+    pub(crate) fn wait_serving(&self, machine: &Machine) -> Result<()> {
         let port = (machine.address(), PUBLISHED);
         let what = format!("{} answers on port {PUBLISHED}", machine.name());
-        patiently(&what, || {
-            let reply = self.machines.client().get(port, "/", ANSWER)?;
+        eventually_on_vm(&what, || {
+            let reply = self.machines.client().get(port, "/", RESPONSE_TIMEOUT)?;
             ensure!(reply.status == 200, "status {}", reply.status);
             Ok(())
         })
@@ -148,9 +148,9 @@ impl Stage {
 
     /// Directs the requests to all machines except `machine`, if given. Fails if any earlier
     /// request failed.
-    pub(crate) fn aim_past(&self, machine: Option<&Machine>) -> Result<()> {
-        self.watching()?.probe.aim(self.ports(machine));
-        self.all_answered()
+    pub(crate) fn target_all_except(&self, machine: Option<&Machine>) -> Result<()> {
+        self.watching()?.probe.set_targets(self.ports(machine));
+        self.ensure_no_failed_requests()
     }
 
     /// Returns the results of the requests since the last call.
@@ -165,7 +165,7 @@ impl Stage {
     }
 
     /// Like `requests`, but fails if any request failed.
-    pub(crate) fn all_answered(&self) -> Result<()> {
+    pub(crate) fn ensure_no_failed_requests(&self) -> Result<()> {
         let window = self.requests()?;
         ensure!(
             window.failed == 0,
@@ -178,14 +178,18 @@ impl Stage {
 
     /// Waits until the cluster is healthy, and verifies that nothing was lost or duplicated.
     pub(crate) fn verify(&self) -> Result<String> {
-        self.rest()?;
-        self.complete()?;
-        self.all_answered()?;
+        self.wait_stable()?;
+        self.wait_all_replicas()?;
+        self.ensure_no_failed_requests()?;
         let watch = self.watching()?;
         let requests = watch.answered.take();
         let writes = watch.ledger.audit(&self.managers())?;
-        let doubled = watch.slots.doubled();
-        ensure!(doubled.is_empty(), "in one slot ran {}", doubled.join("; "));
+        let duplicates = watch.slots.duplicates();
+        ensure!(
+            duplicates.is_empty(),
+            "in one slot ran {}",
+            duplicates.join("; ")
+        );
         Ok(format!(
             "none of {requests} requests lost, none of {writes} writes so far, no duplicate tasks"
         ))
@@ -201,22 +205,28 @@ impl Stage {
             }
         }
         if let Some(watch) = &self.watch {
-            watch.probe.aim(self.ports(None));
+            watch.probe.set_targets(self.ports(None));
             // Do not count the failed step's errors against the next one.
-            drop((watch.probe.take(), watch.slots.doubled()));
+            drop((watch.probe.take(), watch.slots.duplicates()));
             watch.answered.set(0);
         }
     }
 
     /// Returns the names of the service's containers on each machine.
     pub(crate) fn container_names(&self) -> Result<Vec<Vec<String>>> {
-        let engines = self.machines.iter().map(|it| it.engine().within(ANSWER));
+        let engines = self
+            .machines
+            .iter()
+            .map(|it| it.engine().within(RESPONSE_TIMEOUT));
         engines.map(|it| it.service_containers(SERVICE)).collect()
     }
 
     /// Counts the service's containers on each machine, with 0 for one without power.
     fn containers(&self) -> Vec<usize> {
-        let engines = self.machines.iter().map(|it| it.engine().within(ANSWER));
+        let engines = self
+            .machines
+            .iter()
+            .map(|it| it.engine().within(RESPONSE_TIMEOUT));
         let listed = engines.map(|engine| engine.service_containers(SERVICE));
         listed
             .map(|it| it.map_or(0, |containers| containers.len()))
@@ -225,7 +235,9 @@ impl Stage {
 
     fn managers(&self) -> Vec<Api> {
         let machines = self.machines.iter();
-        machines.map(|it| it.swarmr_api().within(ANSWER)).collect()
+        machines
+            .map(|it| it.swarmr_api().within(RESPONSE_TIMEOUT))
+            .collect()
     }
 
     fn ports(&self, without: Option<&Machine>) -> Vec<SocketAddr> {

@@ -6,118 +6,120 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Machine, Step};
 
-use crate::stage::Stage;
+use crate::stage::Testbed;
 
 const STACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../machines/shop.yml");
 
-pub(crate) const STEPS: [Step<Stage>; 5] = [
+pub(crate) const STEPS: [Step<Testbed>; 5] = [
     Step {
         title: "A stack on three machines",
-        needed: true,
+        required: true,
         play: stack,
     },
     Step {
         title: "The next build, one machine after the other",
-        needed: false,
+        required: false,
         play: upgrade,
     },
     Step {
         title: "Each machine restarts",
-        needed: false,
+        required: false,
         play: restarts,
     },
     Step {
         title: "The leader loses its power",
-        needed: false,
+        required: false,
         play: power_cut,
     },
     Step {
         title: "A disk is lost and its machine replaced",
-        needed: false,
+        required: false,
         play: lost_disk,
     },
 ];
 
-fn stack(stage: &mut Stage) -> Result<String> {
-    stage.rest()?;
-    let first = &stage.machines[0];
+fn stack(testbed: &mut Testbed) -> Result<String> {
+    testbed.wait_stable()?;
+    let first = &testbed.machines[0];
     first.put(Path::new(STACK))?;
-    stage.swarmr(first, "stack deploy --compose-file shop.yml shop")?;
-    stage.complete()?;
-    stage.watch()?;
-    stage.spread()?;
-    stage.verify()
+    testbed.swarmr(first, "stack deploy --compose-file shop.yml shop")?;
+    testbed.wait_all_replicas()?;
+    testbed.watch()?;
+    testbed.spread()?;
+    testbed.verify()
 }
 
 /// See "Slow hosts" in docs/install.md: an emulated host takes more than 5 s to restart its daemon.
-fn upgrade(stage: &mut Stage) -> Result<String> {
-    let before = stage.container_names()?;
-    stage.swarmr(stage.leader()?, "update --dispatcher-heartbeat 1m")?;
-    let rolled = roll(stage);
-    stage.swarmr(stage.leader()?, "update --dispatcher-heartbeat 5s")?;
+fn upgrade(testbed: &mut Testbed) -> Result<String> {
+    let before = testbed.container_names()?;
+    testbed.swarmr(testbed.leader()?, "update --dispatcher-heartbeat 1m")?;
+    let rolled = roll(testbed);
+    testbed.swarmr(testbed.leader()?, "update --dispatcher-heartbeat 5s")?;
     rolled?;
-    let after = stage.container_names()?;
+    let after = testbed.container_names()?;
     ensure!(before == after, "{before:?} were replaced by {after:?}");
-    Ok(format!("the same containers, {}", stage.verify()?))
+    Ok(format!("the same containers, {}", testbed.verify()?))
 }
 
-fn roll(stage: &Stage) -> Result<()> {
-    for machine in stage.machines.iter() {
-        stage.install(machine)?;
-        stage.rest()?;
+fn roll(testbed: &Testbed) -> Result<()> {
+    for machine in testbed.machines.iter() {
+        testbed.install(machine)?;
+        testbed.wait_stable()?;
         let runs = "test /proc/$(systemctl show --property MainPID --value swarmr)/exe -ef /usr/bin/swarmr";
         machine.run(runs)?.ok().context("the new build runs")?;
-        stage.all_answered()?;
+        testbed.ensure_no_failed_requests()?;
     }
     Ok(())
 }
 
 /// With a plain `reboot` and no drain before it, as in "Reboot a host" in docs/operations.md.
-fn restarts(stage: &mut Stage) -> Result<String> {
-    for machine in stage.machines.iter() {
-        stage.spread()?;
+fn restarts(testbed: &mut Testbed) -> Result<String> {
+    for machine in testbed.machines.iter() {
+        testbed.spread()?;
         // A machine that is off cannot respond.
-        stage.aim_past(Some(machine))?;
+        testbed.target_all_except(Some(machine))?;
         machine.reboot()?;
-        stage.rest()?;
-        stage.serves(machine)?;
-        stage.aim_past(None)?;
+        testbed.wait_stable()?;
+        testbed.wait_serving(machine)?;
+        testbed.target_all_except(None)?;
     }
-    stage.verify()
+    testbed.verify()
 }
 
-fn power_cut(stage: &mut Stage) -> Result<String> {
-    let lost = stage.leader()?;
-    let went = lose(stage, lost)?;
+fn power_cut(testbed: &mut Testbed) -> Result<String> {
+    let lost = testbed.leader()?;
+    let outage_summary = fail_machine(testbed, lost)?;
     lost.power_on()?;
-    come_back(stage, lost, &went)
+    wait_for_recovery(testbed, lost, &outage_summary)
 }
 
-fn lost_disk(stage: &mut Stage) -> Result<String> {
-    let by = stage.leader()?;
-    let lost = stage.other(by)?;
-    let went = lose(stage, lost)?;
+fn lost_disk(testbed: &mut Testbed) -> Result<String> {
+    let by = testbed.leader()?;
+    let lost = testbed.other(by)?;
+    let outage_summary = fail_machine(testbed, lost)?;
     lost.wipe()?;
-    stage.swarmr(by, &format!("node rm --force {}", lost.name()))?;
-    stage.install(lost)?;
+    testbed.swarmr(by, &format!("node rm --force {}", lost.name()))?;
+    testbed.install(lost)?;
     let token = by.run("swarmr join-token --quiet manager")?.ok()?;
     let join = format!("swarmr join --token {token} {}", by.address());
     lost.run(&join)?.ok().context("the new machine joins")?;
-    come_back(stage, lost, &went)
+    wait_for_recovery(testbed, lost, &outage_summary)
 }
 
 /// Cuts a machine's power and waits until its tasks run on other machines. Only the requests that
 /// it was serving at that moment may fail.
-fn lose(stage: &Stage, lost: &Machine) -> Result<String> {
-    stage.spread()?;
-    stage.aim_past(Some(lost))?;
+fn fail_machine(testbed: &Testbed, lost: &Machine) -> Result<String> {
+    testbed.spread()?;
+    testbed.target_all_except(Some(lost))?;
     println!("  {} loses its power", lost.name());
     let begin = Instant::now();
     lost.power_off()?;
-    let moment = stage.requests()?;
-    stage.complete()?;
+    let moment = testbed.requests()?;
+    testbed.wait_all_replicas()?;
     let seconds = begin.elapsed().as_secs();
-    stage.all_answered().context("after the power was cut")?;
+    testbed
+        .ensure_no_failed_requests()
+        .context("after the power was cut")?;
     Ok(format!(
         "{} replaced after {seconds} s, {} requests were lost",
         lost.name(),
@@ -126,10 +128,10 @@ fn lose(stage: &Stage, lost: &Machine) -> Result<String> {
 }
 
 /// Waits until a returning machine has a task and serves requests again.
-fn come_back(stage: &Stage, lost: &Machine, went: &str) -> Result<String> {
-    stage.rest()?;
-    stage.spread()?;
-    stage.serves(lost)?;
-    stage.aim_past(None)?;
-    Ok(format!("{went}; back, {}", stage.verify()?))
+fn wait_for_recovery(testbed: &Testbed, lost: &Machine, outage_summary: &str) -> Result<String> {
+    testbed.wait_stable()?;
+    testbed.spread()?;
+    testbed.wait_serving(lost)?;
+    testbed.target_all_except(None)?;
+    Ok(format!("{outage_summary}; back, {}", testbed.verify()?))
 }
