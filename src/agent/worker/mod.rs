@@ -41,6 +41,7 @@ use self::memory::Memory;
 use self::pod::PodWorker;
 use self::readiness::ReadinessCheck;
 use self::sockets::TaskSockets;
+use self::stop::ORPHAN_GRACE;
 use self::storage::TaskStorage;
 use crate::backoff::Backoff;
 use crate::images::registry::CredentialCache;
@@ -146,22 +147,37 @@ impl Worker {
     pub(crate) async fn run(mut self, mut listed: Vec<ListedContainer>) -> TaskId {
         // The containers of an orphan are stopped from the end, and its sandbox must be the last.
         listed.sort_by_key(|it| (!it.name.ends_with(SANDBOX), stage_of(&it.name)));
-        let mut needs_drain = listed.iter().any(|it| it.running);
+        let mut is_last_stopped = false;
+        // An orphan may be assigned again, so each round makes only one call to the engine.
         loop {
             let wanted = self.wanted.borrow_and_update().clone();
             if let DesiredTask::Assigned(config) = wanted {
                 return Box::pin(PodWorker::new(self, config, listed).run()).await;
             }
-            if std::mem::take(&mut needs_drain) {
-                self.drain().await;
-            }
-            self.leftovers = listed.iter().map(|it| it.id.clone()).collect();
-            if self.forget().await {
+            let Some(last) = listed.last() else {
                 self.shared.signals.released.notify_one();
-                return self.task;
+                if self.forget().await {
+                    return self.task;
+                }
+                continue;
+            };
+            let result = if is_last_stopped {
+                self.shared.logs.remove_container(&last.id).await
+            } else {
+                if last.running {
+                    self.drain().await;
+                }
+                self.shared.runtime.stop(&last.id, ORPHAN_GRACE).await
+            };
+            match result {
+                Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {
+                    if is_last_stopped {
+                        listed.pop();
+                    }
+                    is_last_stopped = !is_last_stopped;
+                }
+                Err(error) => self.retry_later(&error).await,
             }
-            // The task may be assigned again before the next attempt.
-            listed.truncate(std::mem::take(&mut self.leftovers).len());
         }
     }
 

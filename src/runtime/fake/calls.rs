@@ -167,6 +167,9 @@ impl Runtime for FakeRuntime {
             std::future::pending::<()>().await;
         }
         self.record_call("stop", &found, &[]);
+        if found.image.contains("unkillable") {
+            return Err(RuntimeError::Refused("permission denied".to_owned()));
+        }
         self.emit(&found.id, found.task(), EventKind::Signalled);
         let stubborn = found.image.contains("stubborn");
         if stubborn {

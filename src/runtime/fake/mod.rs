@@ -14,6 +14,7 @@
 //! | `unstartable` | cannot be started |
 //! | `unhealthy`, `starting` | has that health, if its spec has a health check |
 //! | `stubborn` | ignores its stop signal |
+//! | `unkillable` | cannot be stopped |
 //! | `unready` | fails every probe and every command, including those of hooks |
 //! | `unready-from-A`, `unready-until-B`, `unready-from-A-until-B` | does so only from A or until B seconds after its start |
 //! | `closed` | listens on no port |

@@ -7,7 +7,9 @@ use swarmr_agent::Agent;
 use swarmr_runtime::deadlines::Deadlines;
 use swarmr_spec::TaskId;
 use swarmr_state::ClusterVersion;
+use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::TaskState;
+use tokio::time::{Instant, sleep};
 
 use super::Node;
 use crate::fixture::{WAIT, reaches, report_of};
@@ -118,5 +120,57 @@ async fn task_reports_an_absent_engine_and_runs_when_it_appears() {
     assert_eq!(waiting.state, TaskState::Accepted);
     node.engine.come_back();
     reaches(&agent, task, TaskState::Running).await;
+    agent.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_stop_backs_off_and_keeps_its_error() {
+    let (mut node, task) = Node::with_task("unkillable:1");
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Running).await;
+    node.fixture.want(task, DesiredPhase::Stopped);
+    agent.assign(node.fixture.assignment());
+    let stops = || {
+        node.engine
+            .history()
+            .iter()
+            .filter(|it| it.starts_with("stop"))
+            .count()
+    };
+    WAIT.until("the stop is repeated", || stops() >= 2).await;
+    let before = stops();
+    sleep(Duration::from_secs(60)).await;
+    assert!(stops() - before < 40, "{} attempts", stops());
+    assert!(
+        report_of(&agent, task)
+            .unwrap()
+            .err
+            .contains("permission denied")
+    );
+    agent.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn engine_outage_does_not_use_up_the_stop_grace_period() {
+    let (mut node, task) = Node::with_task("stubborn:1");
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Running).await;
+    node.engine.go_down(true);
+    node.fixture.want(task, DesiredPhase::Stopped);
+    agent.assign(node.fixture.assignment());
+    sleep(Duration::from_secs(60)).await;
+    node.engine.come_back();
+    WAIT.until("the container is signalled", || {
+        node.engine
+            .history()
+            .iter()
+            .any(|it| it.starts_with("stop"))
+    })
+    .await;
+    let signalled = Instant::now();
+    reaches(&agent, task, TaskState::Shutdown).await;
+    assert!(signalled.elapsed() > Duration::from_secs(9));
     agent.close().await;
 }

@@ -271,8 +271,14 @@ impl PodWorker {
             Step::GiveUp(stop_reason) => self.base.give_up(&stop_reason),
             Step::Remove => self.remove().await,
             Step::Wait(reason) => {
-                self.base.backoff.reset();
-                self.base.explain(reason.unwrap_or_default());
+                // A stop that keeps failing must back off, and keep its error.
+                let is_stopping = self.live.iter().any(|it| it.is_stopping);
+                if !is_stopping {
+                    self.base.backoff.reset();
+                }
+                if !(is_stopping && is_ending) {
+                    self.base.explain(reason.unwrap_or_default());
+                }
                 self.changed(is_ending).await;
             }
             // Forgetting has failed, and the delay before the next attempt has passed.
@@ -318,6 +324,10 @@ impl PodWorker {
         match stopped {
             Some(Ok((position, result))) => {
                 self.live[position].is_stopping = false;
+                if matches!(result, Err(RuntimeError::Unavailable(_))) {
+                    // The container may have had no signal, so the grace period has yet to begin.
+                    self.ending_since = None;
+                }
                 self.base.stopped(result).await;
             }
             Some(Err(error)) => {

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use swarmr_runtime::{ContainerView, Health, Phase, RuntimeError};
 use swarmr_spec::Nanos;
 use swarmr_spec::container::LABEL_SANDBOX;
+use swarmr_spec::extension::ContainerRole;
 use swarmr_state::assignment::DesiredPhase;
 use tokio::time::Instant;
 
@@ -202,6 +203,7 @@ impl PodWorker {
         let checks = &mut self.pod.members[position].checks;
         checks.has_started = true;
         checks.ready = Some(true);
+        self.live[position].owes_hooks = false;
         let is_unhealthy = current.phase == Phase::Running(Health::Unhealthy);
         if is_unhealthy && !self.is_stopped() && self.base.record.stop_reason.is_none() {
             self.base.give_up(UNHEALTHY);
@@ -273,6 +275,10 @@ impl PodWorker {
             is_stopping: live.is_stopping,
             ..Live::default()
         };
+        if self.members[position].role == ContainerRole::Init {
+            // The images of the next containers were unused so far, and may have been pruned.
+            self.live.iter_mut().for_each(|it| it.has_pulled = false);
+        }
     }
 
     /// Continues a restart delay that an earlier agent began.
